@@ -527,8 +527,8 @@ fn disks_filled_to_the_brim_stop_no_program_while_a_majority_has_room_and_readin
 
     // Two of three take nothing more, except changes that make room.
     let two = [1, 2];
-    two.iter().for_each(|id| disk(*id).fill_up_to(150));
     let dir = a.folder("full");
+    two.iter().for_each(|id| disk(*id).fill_up_to(150));
     let refused = || std::fs::write(dir.join("small"), "x").err().and_then(|error| error.raw_os_error());
     eventually("ENOSPC", Duration::from_secs(15), || {
         (refused() == Some(rustix::io::Errno::NOSPC.raw_os_error())).then_some(())
