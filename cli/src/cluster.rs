@@ -14,7 +14,7 @@ use baton_fs_mount::fuse::{MountPoint, mount_points};
 use baton_fs_mount::tree::{Tree, TreePath, Why};
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions};
 use clap::Args;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
@@ -32,6 +32,40 @@ pub(crate) struct Cluster {
     /// current folder lies in, or this machine's node, or the cluster on the local network]
     #[arg(long, value_name = "ADDR[,ADDR...]")]
     cluster: Option<String>,
+}
+
+/// The cluster of an operator's command, which also takes the addresses as its first argument.
+#[derive(Args)]
+pub(crate) struct Named {
+    /// The same as --cluster
+    #[arg(value_name = "ADDR[,ADDR...]")]
+    pub(crate) first: Option<OsString>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl Named {
+    pub(crate) fn addresses(&self) -> Result<Vec<String>, Failure> {
+        match self.first()? {
+            Some(first) => names::addresses(&first.to_string_lossy()),
+            None => self.cluster.addresses(&[], local_network::ANSWERED_WITHIN),
+        }
+    }
+
+    /// Returns the addresses, and the argument that the command is about. The two may be typed in either order.
+    pub(crate) fn and(&self, about: OsString) -> Result<(Vec<String>, OsString), Failure> {
+        match self.first()? {
+            Some(first) => names::cluster_and(first.clone(), about),
+            None => Ok((self.cluster.addresses(&[&about], local_network::ANSWERED_WITHIN)?, about)),
+        }
+    }
+
+    fn first(&self) -> Result<Option<&OsString>, Failure> {
+        if self.first.is_some() && self.cluster.is_named() {
+            return Err(Failure::Usage("the cluster is named twice: leave out --cluster or the address".into()));
+        }
+        Ok(self.first.as_ref())
+    }
 }
 
 /// A connection to a cluster's tree; dropping it ends the session.

@@ -1,6 +1,6 @@
 use super::{admin, runtime, told};
+use crate::cluster::Named;
 use crate::failure::Failure;
-use crate::names;
 use crate::say::{say, say_now};
 use baton_proto::v1::{CheckReply, CheckRequest, StatusRequest, VerifiedReplica, VerifyRequest};
 use clap::Args;
@@ -14,11 +14,13 @@ use tonic::Code;
 ///
 /// Looks at link counts, reachability, orphans, listings, extents and slices in the state of the node that answers. It
 /// changes nothing, and programs go on meanwhile.
+///
+///     baton fsck --deep
 #[derive(Args)]
+#[command(verbatim_doc_comment)]
 pub(crate) struct Fsck {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]; the first that answers is checked
-    #[arg(value_name = "ADDR[,ADDR...]")]
-    addresses: String,
+    #[command(flatten)]
+    cluster: Named,
     /// Check every node, compare their states, read every copy of every slice back from its disk and compare these too
     #[arg(long)]
     deep: bool,
@@ -44,7 +46,7 @@ struct Found {
 
 impl Fsck {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let addresses = names::addresses(&self.addresses)?;
+        let addresses = self.cluster.addresses()?;
         let found = runtime()?.block_on(async {
             if self.deep {
                 return deep(&addresses, self.mend, !self.json && std::io::stdout().is_terminal()).await;

@@ -1,4 +1,5 @@
 use super::{admin, leader, runtime, told};
+use crate::cluster::Named;
 use crate::failure::Failure;
 use crate::names;
 use crate::say::say;
@@ -27,11 +28,13 @@ enum What {
 /// the lock: `flock`, `fcntl` (a process has the lock) or `ofd` (an open file has it: F_OFD_SETLK). `unknown` is the
 /// lock of a program that the mount may not look at; it keeps all kinds out. `broken` stands for a mount whose locks on
 /// a file were broken, and whose programs still have it open.
+///
+///     baton lock ls
 #[derive(Args)]
+#[command(verbatim_doc_comment)]
 struct Ls {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]; the first that answers is asked
-    #[arg(value_name = "ADDR[,ADDR...]")]
-    addresses: String,
+    #[command(flatten)]
+    cluster: Named,
     /// Print JSON, for programs
     #[arg(long)]
     json: bool,
@@ -42,11 +45,13 @@ struct Ls {
 /// The next programs in the queue get them at once. The mounts whose programs held them can neither write to the file
 /// nor lock it (EIO) until all their programs have closed it. Nothing that they wrote before is undone, so the file may
 /// be half changed: look at it before you go on.
+///
+///     baton lock break 4711
 #[derive(Args)]
+#[command(verbatim_doc_comment, allow_missing_positional = true)]
 struct Break {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]; the leader is asked
-    #[arg(value_name = "ADDR[,ADDR...]")]
-    cluster: OsString,
+    #[command(flatten)]
+    cluster: Named,
     /// The file's inode number, as `baton lock ls` and `ls -i` show it
     inode: OsString,
     /// Only the locks of the mount with this session, as `baton lock ls` and `baton status` show it
@@ -68,7 +73,7 @@ impl Lock {
 
 impl Ls {
     fn run(self) -> Result<(), Failure> {
-        let addresses = names::addresses(&self.addresses)?;
+        let addresses = self.cluster.addresses()?;
         let found = runtime()?.block_on(async {
             let reply = admin(&addresses).await?.locks(LocksRequest {}).await;
             reply.map(tonic::Response::into_inner).map_err(told)
@@ -86,7 +91,7 @@ impl Ls {
 
 impl Break {
     fn run(self) -> Result<(), Failure> {
-        let (addresses, inode) = names::cluster_and(self.cluster, self.inode)?;
+        let (addresses, inode) = self.cluster.and(self.inode)?;
         let (ino, session) = (names::number(&inode, "inode number")?, self.session);
         let request = BreakLocksRequest { ino, session };
         let broken = runtime()?.block_on(async {

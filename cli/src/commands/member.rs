@@ -1,4 +1,5 @@
 use super::{leader, runtime, told};
+use crate::cluster::Named;
 use crate::failure::Failure;
 use crate::names;
 use crate::say::{say, say_now};
@@ -35,11 +36,13 @@ enum Sub {
 /// The node may be dead: then the others make the copies that it had. The command says how many slices are still to be
 /// copied, and returns when the node is removed. If you interrupt the command, the removal goes on. The node's process
 /// ends by itself, and its number is never used again.
+///
+///     baton member rm 3
 #[derive(Args)]
+#[command(verbatim_doc_comment, allow_missing_positional = true)]
 struct Rm {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]
-    #[arg(value_name = "ADDR[,ADDR...]")]
-    cluster: OsString,
+    #[command(flatten)]
+    cluster: Named,
     /// The node's number, as `baton status` shows it
     node: OsString,
     /// Return at once, and let the removal go on
@@ -51,18 +54,20 @@ struct Rm {
 }
 
 /// Keep a node that was to be removed
+///
+///     baton member stay 3
 #[derive(Args)]
+#[command(verbatim_doc_comment, allow_missing_positional = true)]
 struct Stay {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]
-    #[arg(value_name = "ADDR[,ADDR...]")]
-    cluster: OsString,
+    #[command(flatten)]
+    cluster: Named,
     /// The node's number, as `baton status` shows it
     node: OsString,
 }
 
 /// Returns the cluster's addresses and the number of a node, which may be typed in either order.
-fn cluster_and_node(cluster: OsString, node: OsString) -> Result<(Vec<String>, u64), Failure> {
-    let (addresses, node) = names::cluster_and(cluster, node)?;
+fn cluster_and_node(cluster: &Named, node: OsString) -> Result<(Vec<String>, u64), Failure> {
+    let (addresses, node) = cluster.and(node)?;
     Ok((addresses, names::number(&node, "node")?))
 }
 
@@ -77,7 +82,7 @@ impl MemberCommand {
 
 impl Rm {
     fn run(self) -> Result<(), Failure> {
-        let (addresses, node) = cluster_and_node(self.cluster, self.node)?;
+        let (addresses, node) = cluster_and_node(&self.cluster, self.node)?;
         runtime()?.block_on(async {
             order(&addresses, Change::Leave(node)).await?;
             if self.no_wait {
@@ -91,7 +96,7 @@ impl Rm {
 
 impl Stay {
     fn run(self) -> Result<(), Failure> {
-        let (addresses, node) = cluster_and_node(self.cluster, self.node)?;
+        let (addresses, node) = cluster_and_node(&self.cluster, self.node)?;
         runtime()?.block_on(order(&addresses, Change::Stay(node)))?;
         say!("node {node} stays");
         Ok(())

@@ -1,8 +1,7 @@
 use super::{leader, runtime, told};
-use crate::cluster::Cluster;
+use crate::cluster::Named;
 use crate::failure::Failure;
 use crate::say::{complain, say};
-use crate::{local_network, names};
 use baton_proto::v1::{NodeStatus, Role, StatusReply, StatusRequest};
 use clap::Args;
 use serde_json::json;
@@ -24,11 +23,8 @@ const STEADY: Duration = Duration::from_millis(1500);
                   baton status --wait 10.0.0.1:7400,10.0.0.2:7400"
 )]
 pub(crate) struct Status {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]; the leader is asked if it can be reached [default:
-    /// $BATON_CLUSTER, the mount in which the current folder lies, this machine's node, or the cluster on the local
-    /// network]
-    #[arg(value_name = "ADDR[,ADDR...]")]
-    cluster: Option<String>,
+    #[command(flatten)]
+    cluster: Named,
     /// Wait until every node is there and has everything, so that the next one may be stopped; with SECONDS, at most
     /// for that time
     #[arg(long, value_name = "SECONDS", num_args = 0..=1)]
@@ -39,12 +35,11 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    pub(crate) fn run(self) -> Result<(), Failure> {
-        let (cluster, patience) = sorted(self.cluster, self.wait)?;
-        let addresses = match cluster {
-            Some(named) => names::addresses(&named)?,
-            None => Cluster::default().addresses(&[], local_network::ANSWERED_WITHIN)?,
-        };
+    pub(crate) fn run(mut self) -> Result<(), Failure> {
+        let first = self.cluster.first.take().map(|first| first.to_string_lossy().into_owned());
+        let (first, patience) = sorted(first, self.wait)?;
+        self.cluster.first = first.map(Into::into);
+        let addresses = self.cluster.addresses()?;
         let status = match patience {
             None => runtime()?.block_on(ask(&addresses))?,
             Some(patience) => runtime()?.block_on(wait(&addresses, patience))?,

@@ -1,4 +1,5 @@
 use super::{admin, leader, runtime, told};
+use crate::cluster::Named;
 use crate::failure::Failure;
 use crate::names;
 use crate::say::say;
@@ -28,11 +29,13 @@ enum What {
 /// attributes and content, or a directory's listing; `rights` is who may search a directory; `name` is the object that
 /// a name stands for, or that the name is free. Files are named by their inode number: on any mount, `find DIR -inum N`
 /// finds the name.
+///
+///     baton token ls /mnt/baton/notes.txt
 #[derive(Args)]
+#[command(verbatim_doc_comment)]
 struct Ls {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]; every node that can be reached is asked
-    #[arg(value_name = "ADDR[,ADDR...]")]
-    cluster: OsString,
+    #[command(flatten)]
+    cluster: Named,
     /// Show only this file or directory: its path on a mount of this machine
     path: Option<OsString>,
     /// Print JSON, for programs
@@ -41,11 +44,13 @@ struct Ls {
 }
 
 /// Show which mounts use a file or directory: have copies of it, hold locks on it, or wait for it
+///
+///     baton who /mnt/baton/notes.txt
 #[derive(Args)]
+#[command(verbatim_doc_comment, allow_missing_positional = true)]
 pub(crate) struct Who {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]; every node that can be reached is asked
-    #[arg(value_name = "ADDR[,ADDR...]")]
-    cluster: OsString,
+    #[command(flatten)]
+    cluster: Named,
     /// The file or directory: its path on a mount of this machine
     path: OsString,
     /// Print JSON, for programs
@@ -55,10 +60,12 @@ pub(crate) struct Who {
 
 impl Token {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let What::Ls(ls) = self.what;
-        let (addresses, path) = match ls.path {
-            Some(path) => names::cluster_and(ls.cluster, path).map(|(addresses, path)| (addresses, Some(path)))?,
-            None => (names::addresses(&ls.cluster.to_string_lossy())?, None),
+        let What::Ls(mut ls) = self.what;
+        // A single argument is the path, unless it is an address.
+        let is_path = |word: &mut OsString| names::addresses(&word.to_string_lossy()).is_err();
+        let (addresses, path) = match ls.path.or_else(|| ls.cluster.first.take_if(is_path)) {
+            Some(path) => ls.cluster.and(path).map(|(addresses, path)| (addresses, Some(path)))?,
+            None => (ls.cluster.addresses()?, None),
         };
         let found = runtime()?.block_on(async {
             let ino = match &path {
@@ -79,7 +86,7 @@ impl Token {
 
 impl Who {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let (addresses, path) = names::cluster_and(self.cluster, self.path)?;
+        let (addresses, path) = self.cluster.and(self.path)?;
         let path = Path::new(&path);
         let (ino, copies, locks) = runtime()?.block_on(async {
             let ino = inode(&addresses, path).await?;

@@ -286,3 +286,26 @@ fn paths_in_a_mount_are_places_in_the_tree() {
     assert_eq!(place.sh(&lines), "a\ntext\n../mounted/b\n");
     place.fails(&format!("cd '{mounted}'; baton rm -r ../../secret"), 2, "leads out of the mount");
 }
+
+#[test]
+fn the_commands_of_operators_find_the_cluster_by_themselves() {
+    let (place, mounted) = place("operators");
+    let mounted = mounted.display();
+    for (line, code, words) in [
+        ("status", 0, "leader"),
+        ("fsck", 0, "no problems found"),
+        ("lock ls --json", 0, "locks"),
+        ("lock break 1", 0, "nobody holds a lock on inode 1"),
+        ("member stay 2", 1, "node 2 was not being removed"),
+        ("member rm 9", 1, "node 9 is not one of the cluster's nodes"),
+        ("token ls --json", 0, "tokens"),
+        (&format!("token ls --json '{mounted}'"), 0, "tokens"),
+        (&format!("who '{mounted}'"), 0, "is inode"),
+    ] {
+        place.fails(&format!("baton {line}"), code, words);
+        place.fails(&format!("at=$BATON_CLUSTER; unset BATON_CLUSTER; baton {line} --cluster $at"), code, words);
+        place.fails(&format!("unset BATON_CLUSTER; cd '{mounted}'; baton {line}"), code, words);
+    }
+    place.fails(&format!("unset BATON_CLUSTER; baton who '{mounted}'"), 0, "is inode");
+    place.fails("baton fsck a:1 --cluster b:1", 2, "named twice");
+}
