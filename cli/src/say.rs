@@ -8,10 +8,10 @@
 use crate::background;
 use crate::failure::Failure;
 use std::fmt::Arguments;
-use std::io::{self, ErrorKind, Write};
-use std::sync::OnceLock;
+use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::sync::{LazyLock, OnceLock};
 
-/// Prints a line, as `println!` does.
+/// Prints a line, as `println!` does. A terminal gets control characters as escapes.
 macro_rules! say {
     () => { $crate::say::line(format_args!("")) };
     ($($what:tt)*) => { $crate::say::line(format_args!($($what)*)) };
@@ -32,7 +32,19 @@ pub(crate) use {complain, say, say_now};
 static FAILED: OnceLock<io::Error> = OnceLock::new();
 
 pub(crate) fn line(what: Arguments<'_>) {
-    note(writeln!(io::stdout(), "{what}"));
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+    note(if *IS_TERMINAL { writeln!(io::stdout(), "{}", harmless(what)) } else { writeln!(io::stdout(), "{what}") });
+}
+
+/// Escapes control characters. Other people choose the names of files, and a terminal would take them for orders.
+pub(crate) fn on_one_line(text: &str) -> String {
+    let shown = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
+    text.chars().map(shown).collect()
+}
+
+/// Escapes all control characters but line breaks.
+fn harmless(what: Arguments<'_>) -> String {
+    what.to_string().split('\n').map(on_one_line).collect::<Vec<_>>().join("\n")
 }
 
 pub(crate) fn part(what: Arguments<'_>) {
@@ -47,7 +59,7 @@ pub(crate) fn to_error(what: Arguments<'_>) {
         // The command that started this process reads this while it waits.
         let _unheard = writeln!(io::stdout(), "{what}");
     } else {
-        let _unheard = writeln!(io::stderr(), "baton: {what}");
+        let _unheard = writeln!(io::stderr(), "baton: {}", harmless(what));
     }
 }
 

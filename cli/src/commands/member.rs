@@ -125,7 +125,7 @@ async fn wait_until_gone(addresses: &[String], node: u64, lose_data: bool) -> Re
             && status.leader.is_some()
         {
             let Some(row) = status.nodes.iter().find(|row| row.id == node) else {
-                say!("{clear}node {node} is removed");
+                say_now!("{clear}node {node} is removed\n");
                 return Ok(());
             };
             if was_leaving && !row.leaves {

@@ -1,6 +1,7 @@
 //! Shows a change as one line.
 
 use crate::commands::files::listed::kind;
+use crate::say;
 use baton_core::meta::changes::{Change, Path, What};
 use serde_json::{Value, json};
 
@@ -28,10 +29,8 @@ pub(super) fn for_people(change: &Change) -> String {
     format!("{:<10} {:<10} {path}{to}  ({})", change.at.to_string(), word(event.what), change.by)
 }
 
-/// Escapes control characters: a name may have line breaks, and sequences that a terminal takes for orders.
 fn on_one_line(path: &Path) -> String {
-    let shown = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.to_string() };
-    String::from_utf8_lossy(path).chars().map(shown).collect()
+    say::on_one_line(&String::from_utf8_lossy(path))
 }
 
 pub(super) fn as_json(change: &Change) -> Value {

@@ -309,3 +309,14 @@ fn the_commands_of_operators_find_the_cluster_by_themselves() {
     place.fails(&format!("unset BATON_CLUSTER; baton who '{mounted}'"), 0, "is inode");
     place.fails("baton fsck a:1 --cluster b:1", 2, "named twice");
 }
+
+#[test]
+fn a_name_gives_no_orders_to_a_terminal_and_reaches_a_pipe_as_it_is() {
+    let (place, mounted) = place("escapes");
+    std::fs::write(mounted.join("a\x1b[2Jb"), "").unwrap();
+    assert_eq!(place.sh("baton ls $T"), "a\x1b[2Jb\n");
+    for command in ["ls", "ls -l", "find"] {
+        let said = place.sh(&format!("script -qec \"'{}' {command} $T\" /dev/null", baton().get_program().display()));
+        assert!(said.contains(r"a\u{1b}[2Jb") && !said.contains('\x1b'), "{said:?}");
+    }
+}
