@@ -2,7 +2,7 @@ use super::many::{self, Give};
 use super::progress::{Progress, Stoppable};
 use super::put::{WORTH_RESUMING, is_content, is_same};
 use super::users::{Writers, wait_for_writers};
-use super::{OnFiles, Usual, each, each_telling, typed};
+use super::{OnFiles, Usual, each, each_telling, sides, typed};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::interrupt;
@@ -59,28 +59,19 @@ struct Fetcher<'c> {
     progress: Progress,
 }
 
-impl Get {
-    /// Returns the paths to fetch, and the local place for them.
-    fn sides(&self) -> (&[OsString], &Path) {
-        match self.paths.split_last() {
-            Some((to, from)) if !from.is_empty() => (from, Path::new(to)),
-            _ => (&self.paths, Path::new(".")),
-        }
-    }
-}
-
 impl OnFiles for Get {
     fn cluster(&self) -> &Cluster {
         &self.usual.cluster
     }
 
     fn paths(&self) -> Vec<&OsStr> {
-        typed(self.sides().0)
+        typed(sides(&self.paths).0)
     }
 
     fn run(&self, at: &Connected) -> Result<(), Failure> {
         let _cleanly = interrupt::cleanly()?;
-        let (from, to) = self.sides();
+        let (from, to) = sides(&self.paths);
+        let to = Path::new(to);
         let is_folder = to.is_dir() || to.as_os_str().as_bytes().ends_with(b"/") || from.len() > 1;
         let fetcher = Fetcher { at, progress: Progress::start(self.usual.json) };
         let mut writers = Vec::new();

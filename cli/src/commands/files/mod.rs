@@ -121,6 +121,14 @@ pub(crate) fn new_mode(full: u16) -> u16 {
     full & !mask.and_then(|mask| u16::from_str_radix(&mask, 8).ok()).unwrap_or(0o022)
 }
 
+/// Returns the sources of a transfer, and its target: the last path, or the current folder if there is only one.
+fn sides(paths: &[OsString]) -> (&[OsString], &OsStr) {
+    match paths.split_last() {
+        Some((to, from)) if !from.is_empty() => (from, to),
+        _ => (paths, OsStr::new(".")),
+    }
+}
+
 fn typed(paths: &[OsString]) -> Vec<&OsStr> {
     paths.iter().map(OsString::as_os_str).collect()
 }

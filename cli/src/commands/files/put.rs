@@ -1,6 +1,6 @@
 use super::many::{self, Give};
 use super::progress::{Progress, Stoppable};
-use super::{OnFiles, Usual, new_mode};
+use super::{OnFiles, Usual, new_mode, sides};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::interrupt;
@@ -37,12 +37,10 @@ const FORGOTTEN_AFTER_SECS: i64 = 7 * 24 * 3600;
 #[derive(Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct Put {
-    /// Files and folders of this machine
-    #[arg(required = true, value_name = "LOCAL")]
-    from: Vec<PathBuf>,
-    /// A folder, which is made if it is not there, or a single file's new name
-    #[arg(required = true, value_name = "PATH")]
-    to: OsString,
+    /// Files and folders of this machine, and at last a place in the tree: a folder, which is made if it is not there,
+    /// or a single file's new name. A single path is sent into the current folder
+    #[arg(required = true, value_name = "LOCAL... PATH")]
+    paths: Vec<OsString>,
     #[command(flatten)]
     usual: Usual,
 }
@@ -67,26 +65,28 @@ impl OnFiles for Put {
     }
 
     fn paths(&self) -> Vec<&OsStr> {
-        vec![&self.to]
+        vec![sides(&self.paths).1]
     }
 
     fn run(&self, at: &Connected) -> Result<(), Failure> {
         let _cleanly = interrupt::cleanly()?;
-        let to = at.path(&self.to)?;
+        let (from, to) = sides(&self.paths);
+        let from: Vec<&Path> = from.iter().map(Path::new).collect();
+        let to = at.path(to)?;
         let is_folder = at.tree.look(&to).is_ok_and(|found| found.kind == Kind::Directory);
         let sender = Sender { at, progress: Progress::start(self.usual.json) };
-        if self.from == [Path::new("-")] {
+        if from == [Path::new("-")] {
             if is_folder {
                 return Err(Failure::Usage(format!("{to} is a folder: what comes from standard input needs a name")));
             }
             return sender.stream(&to);
         }
-        let into = is_folder || to.is_dir() || self.from.len() > 1 || self.from[0].is_dir();
+        let into = is_folder || to.is_dir() || from.len() > 1 || from[0].is_dir();
         if into && !is_folder {
             at.tree.make_dirs(&to, new_mode(0o777)).map_err(cannot("make the folder", &to))?;
         }
         let find = |give: Give<'_, Job>| {
-            super::each(&self.from, |local| {
+            super::each(from.iter().copied(), |local| {
                 let about = fs::metadata(local).map_err(reading(local))?;
                 let to = if into && !is_content(local.as_os_str()) { to.join(&name_of(local)?) } else { to.clone() };
                 sender.begin(local, about, &to, give)
