@@ -16,6 +16,7 @@ mod local_network;
 mod log;
 mod metrics;
 mod names;
+mod pattern;
 mod poison;
 mod say;
 mod signals;

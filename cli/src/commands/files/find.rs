@@ -1,12 +1,12 @@
 use super::{OnFiles, Usual, each, listed, typed};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
+use crate::pattern::Pattern;
 use crate::say::say;
 use baton_core::types::{Attr, Kind};
 use baton_fs_mount::tree::TreePath;
 use clap::{Args, ValueEnum};
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
 
 /// List what lies below folders, by name and kind
 ///
@@ -19,7 +19,7 @@ pub(crate) struct Find {
     path: Vec<OsString>,
     /// Only names like this: * is any text, ? any character
     #[arg(long, value_name = "PATTERN")]
-    name: Option<OsString>,
+    name: Option<Pattern>,
     /// Only files, folders or symbolic links
     #[arg(long = "type", value_name = "KIND")]
     kind: Option<Wanted>,
@@ -78,51 +78,6 @@ impl Find {
             Some(Wanted::Link) => attr.kind == Kind::Symlink,
         };
         let name = path.split().map_or(&b""[..], |(_, name)| name.as_bytes());
-        kind && self.name.as_ref().is_none_or(|pattern| is_like(name, pattern.as_bytes()))
-    }
-}
-
-/// Whether a name matches a pattern with `*` and `?`. A star takes as little as possible, and more if the rest does not
-/// match.
-fn is_like(name: &[u8], pattern: &[u8]) -> bool {
-    let (mut at, mut wanted) = (0, 0);
-    let mut star = None;
-    while at < name.len() {
-        match pattern.get(wanted) {
-            Some(b'*') => {
-                star = Some((wanted, at));
-                wanted += 1;
-            }
-            Some(byte) if *byte == b'?' || *byte == name[at] => {
-                wanted += 1;
-                at += 1;
-            }
-            _ => {
-                let Some((before, taken)) = star else { return false };
-                star = Some((before, taken + 1));
-                (wanted, at) = (before + 1, taken + 1);
-            }
-        }
-    }
-    pattern[wanted..].iter().all(|byte| *byte == b'*')
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_like;
-
-    #[test]
-    fn stars_stand_for_any_text() {
-        for (name, pattern, like) in [
-            ("a.mp3", "*.mp3", true),
-            ("a.mp4", "*.mp3", false),
-            ("abc", "a?c", true),
-            ("ac", "a?c", false),
-            ("", "*", true),
-            ("aXbXc", "a*b*c", true),
-            ("abcd", "a*c", false),
-        ] {
-            assert_eq!(is_like(name.as_bytes(), pattern.as_bytes()), like, "{name} {pattern}");
-        }
+        kind && self.name.as_ref().is_none_or(|pattern| pattern.matches(name))
     }
 }

@@ -43,7 +43,7 @@ impl Completion {
 }
 
 fn is_special(character: char) -> bool {
-    character.is_whitespace() || "\\'\"#".contains(character)
+    character.is_whitespace() || "\\'\"#*?".contains(character)
 }
 
 impl Completer for Completion {

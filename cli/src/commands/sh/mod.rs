@@ -5,6 +5,7 @@
 
 mod complete;
 mod input;
+mod wildcards;
 mod words;
 
 use super::files::{Files, new_mode};
@@ -94,7 +95,7 @@ enum Next {
 
 impl Shell {
     fn obey(&mut self, text: &[u8]) -> Result<Next, Failure> {
-        let Some(line) = words::parse(text)? else { return Ok(Next::Line) };
+        let Some(line) = words::parse(text, |side, word| side.expand(word, &self.at))? else { return Ok(Next::Line) };
         interrupt::forget();
         let _cleanly = interrupt::cleanly()?;
         match line {

@@ -1,12 +1,14 @@
 //! The language of `baton sh`: the commands about files, some that make sense only here, and the names that other
 //! systems have for them.
 
+use super::wildcards::{Side, split};
 use crate::commands::files::{Files, as_typed};
 use crate::failure::Failure;
+use crate::pattern::Pattern;
 use clap::error::ErrorKind;
 use clap::{FromArgMatches, Subcommand};
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
 
 #[derive(Subcommand)]
@@ -71,10 +73,30 @@ pub(super) fn first_words() -> Vec<String> {
     all
 }
 
+/// Returns the words with their paths expanded. Options, texts and the names of new files stay as they are.
+fn expanded(words: &[Pattern], expand: impl Fn(Side, &Pattern) -> Vec<OsString>) -> Vec<OsString> {
+    let texts: Vec<OsString> = words.iter().map(|word| OsString::from_vec(word.text())).collect();
+    let grammar = grammar();
+    let command = texts.first().and_then(|first| grammar.find_subcommand(first)).map(clap::Command::get_name);
+    let is_option = |at: usize| texts[at].as_bytes().starts_with(b"-");
+    let paths: Vec<usize> = (1..words.len()).filter(|at| !is_option(*at)).collect();
+    let side = |at: usize| {
+        let is_target = paths.len() > 1 && paths.last() == Some(&at);
+        match (command.filter(|_| paths.contains(&at))?, is_target) {
+            ("lcd", _) | ("put", false) | ("get", true) => Some(Side::Local),
+            ("append" | "write" | "create" | "mkdir", _) => None,
+            ("find", _) if is_option(at - 1) => None,
+            _ => Some(Side::Tree),
+        }
+    };
+    let word = |at: usize| side(at).map_or_else(|| vec![texts[at].clone()], |side| expand(side, &words[at]));
+    (0..words.len()).flat_map(word).collect()
+}
+
 /// Returns the command on a line, or `None` if the line is empty or asked for help.
-pub(super) fn parse(text: &[u8]) -> Result<Option<Line>, Failure> {
-    let words = shlex::bytes::split(text).ok_or_else(|| Failure::Usage("a quotation mark has no end".into()))?;
-    let mut words: Vec<OsString> = words.into_iter().map(OsString::from_vec).collect();
+pub(super) fn parse(text: &[u8], expand: impl Fn(Side, &Pattern) -> Vec<OsString>) -> Result<Option<Line>, Failure> {
+    let words = split(text).ok_or_else(|| Failure::Usage("a quotation mark has no end".into()))?;
+    let mut words = expanded(&words, expand);
     let is_alone = words.len() == 1;
     match words.first_mut() {
         None => return Ok(None),
@@ -92,7 +114,8 @@ pub(super) fn parse(text: &[u8]) -> Result<Option<Line>, Failure> {
         Err(wrong) => {
             let wrong = wrong.to_string();
             let reason = wrong.strip_prefix("error: ").unwrap_or(&wrong);
-            Err(Failure::Usage(reason.lines().next().unwrap_or(reason).to_owned() + "; help tells of all commands"))
+            let reason: Vec<&str> = reason.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
+            Err(Failure::Usage(reason.join(" ") + "; type help for a list of all commands"))
         }
     }
 }
@@ -100,6 +123,10 @@ pub(super) fn parse(text: &[u8]) -> Result<Option<Line>, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(text: &[u8]) -> Result<Option<Line>, Failure> {
+        super::parse(text, |_, word| vec![OsString::from_vec(word.text())])
+    }
 
     fn line(text: &str) -> Line {
         parse(text.as_bytes()).unwrap().unwrap()

@@ -320,3 +320,16 @@ fn a_name_gives_no_orders_to_a_terminal_and_reaches_a_pipe_as_it_is() {
         assert!(said.contains(r"a\u{1b}[2Jb") && !said.contains('\x1b'), "{said:?}");
     }
 }
+
+#[test]
+fn the_shell_expands_wildcards_on_the_right_side_and_names_a_missing_argument() {
+    let (place, _) = place("wildcards");
+    place.sh("mkdir -p home/d got; cd home; touch -- a.mp3 b.mp3 c.txt .hidden.mp3 '*' -r d/e.mp3");
+    let script = "put ~/*\nget *.mp3 */*.mp3 got\nrm '*' ?r\nappend c.txt why? *\nrm ?.mp3\n";
+    std::fs::write(place.here.join("script"), script).unwrap();
+    place.sh("HOME=$PWD/home baton sh $T < script");
+    assert_eq!(place.sh("ls -A got"), "a.mp3\nb.mp3\ne.mp3\n");
+    assert_eq!(place.sh("baton ls -a $T; baton cat $T/c.txt"), "c.txt\nd\nwhy? *\n");
+    place.fails("echo 'rm *.pdf' | baton sh $T", 1, "/wildcards/*.pdf: not found");
+    place.fails("echo cat | baton sh $T", 2, "<PATH>");
+}
