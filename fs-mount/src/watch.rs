@@ -73,7 +73,14 @@ impl Watch {
                 Some(first) => Ok(Some(first)),
                 None => open.stream.message().await,
             };
-            let Ok(Some(said)) = said else { continue };
+            let said = match said {
+                Ok(Some(said)) => said,
+                // A follower may only lag, but the leader has every entry that was ever reported.
+                Err(status) if open.leads && status.code() == Code::FailedPrecondition => {
+                    return Err(NotWatched::Ahead(status.message().into()));
+                }
+                Ok(None) | Err(_) => continue,
+            };
             match Batch::try_from(said) {
                 Ok(batch) => {
                     self.at = Some(batch.up_to);

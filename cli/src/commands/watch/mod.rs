@@ -5,7 +5,7 @@ mod hook;
 mod line;
 mod parts;
 
-use super::runtime;
+use super::{leader, runtime};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::say::complain;
@@ -13,6 +13,7 @@ use baton_core::meta::changes::{Change, Position};
 use baton_core::types::{Errno, Kind};
 use baton_fs_mount::tree::{Part, TreePath};
 use baton_fs_mount::{NotWatched, Watch as Stream};
+use baton_proto::v1::{NodeStatus, StatusRequest};
 use clap::Args;
 use hook::Hook;
 use serde_json::json;
@@ -59,6 +60,9 @@ impl Watch {
         let at = self.cluster.connect(&typed.into_iter().collect::<Vec<_>>())?;
         let path = typed.map_or_else(|| Ok(TreePath::default()), |typed| at.path(typed))?.plain();
         must_be_real(&at, &path)?;
+        if let Some(after) = self.after {
+            runtime()?.block_on(must_be_in_the_log(after, &at.addresses))?;
+        }
         let stream = Stream::new(at.addresses.clone(), &bytes(&path), self.after);
         drop(at);
         runtime()?.block_on(self.follow(stream, &path))
@@ -108,6 +112,19 @@ fn print(lines: &str) -> Result<bool, Failure> {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Failure::io("write to standard output")(error)),
+    }
+}
+
+/// Fails if a position lies after the end of the log. The leader has just opened this command's session, so it has
+/// applied all earlier entries. If the leader cannot be asked, the stream finds out later.
+async fn must_be_in_the_log(after: Position, addresses: &[String]) -> Result<(), Failure> {
+    let Ok(mut leader) = leader(addresses).await else { return Ok(()) };
+    let Ok(status) = leader.status(StatusRequest {}).await.map(tonic::Response::into_inner) else { return Ok(()) };
+    match status.nodes.iter().find(|node| node.id == status.node && status.leader == Some(node.id)) {
+        Some(NodeStatus { applied, .. }) if after.entry > *applied => Err(Failure::Usage(format!(
+            "there is no position {after} yet: the log ends at entry {applied}. Is it another cluster's?"
+        ))),
+        _ => Ok(()),
     }
 }
 

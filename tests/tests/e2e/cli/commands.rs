@@ -333,3 +333,8 @@ fn the_shell_expands_wildcards_on_the_right_side_and_names_a_missing_argument() 
     place.fails("echo 'rm *.pdf' | baton sh $T", 1, "/wildcards/*.pdf: not found");
     place.fails("echo cat | baton sh $T", 2, "<PATH>");
 }
+
+#[test]
+fn a_watch_after_the_end_of_the_log_is_refused() {
+    place("ahead").0.fails("baton watch --after 99999999", 2, "the log ends at entry");
+}
