@@ -107,6 +107,10 @@ impl Cluster {
         if connected.client.wait_ready(PATIENCE) {
             return Ok(connected);
         }
+        if connected.link.has_reached_a_node() {
+            let why = "a node answers, but no majority of the nodes is at work. `baton status` shows what is wrong";
+            return Err(Failure::Unhealthy(why.into()));
+        }
         let asked = connected.addresses.join(", ");
         Err(Failure::Unreachable(format!("nothing answered at {asked} for {} s", PATIENCE.as_secs())))
     }

@@ -19,6 +19,7 @@ mod names;
 mod pattern;
 mod poison;
 mod say;
+mod sentences;
 mod signals;
 
 use clap::{Parser, Subcommand};
@@ -84,10 +85,10 @@ pub fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> Result<(), Failure> {
-    log::start(match &command {
-        Command::Mount(mount) => mount.log.as_deref(),
-        _ => None,
-    })?;
+    match &command {
+        Command::Mount(mount) => log::start(mount.log.as_deref(), true)?,
+        command => log::start(None, matches!(command, Command::Up(_) | Command::Node(_) | Command::Guard(_)))?,
+    }
     match command {
         Command::Up(up) => up.run(),
         Command::Node(node) => node.run(),

@@ -5,6 +5,7 @@
 
 use crate::background;
 use crate::failure::Failure;
+use crate::sentences::Sentences;
 use std::fs::File;
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::net::UnixDatagram;
@@ -23,8 +24,9 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 const DEFAULT: &str = "warn,fuser=error,raft_engine::file_pipe_log::pipe_builder=error";
 const SYSTEM_LOG: &str = "/dev/log";
 
-/// Starts the log. Everything after this call is logged.
-pub(crate) fn start(file: Option<&Path>) -> Result<(), Failure> {
+/// Starts the log. Everything after this call is logged. Only a server writes whole log lines, unless `BATON_LOG`
+/// asks for them.
+pub(crate) fn start(file: Option<&Path>, is_server: bool) -> Result<(), Failure> {
     let levels = match std::env::var("BATON_LOG") {
         Err(_) => EnvFilter::new(DEFAULT),
         Ok(levels) => {
@@ -42,6 +44,7 @@ pub(crate) fn start(file: Option<&Path>) -> Result<(), Failure> {
         }
         // The system's log adds the time by itself.
         None if background::is_child() => lines.with_writer(SystemLog::open(SYSTEM_LOG)).without_time().boxed(),
+        None if !is_server && std::env::var_os("BATON_LOG").is_none() => Sentences::default().boxed(),
         None => lines.with_ansi(has_terminal).with_writer(io::stderr).boxed(),
     };
     tracing_subscriber::registry().with(levels).with(Unheard).with(lines).init();

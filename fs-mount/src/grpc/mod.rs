@@ -17,6 +17,7 @@ use bytes::Bytes;
 use choice::Known;
 use slices::{Bulk, Slices};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use stream::{Connector, Line};
 use tokio::runtime::{Builder, Runtime};
 
@@ -47,6 +48,11 @@ impl GrpcLink {
         let known = Arc::new(Known::new(options.addresses));
         runtime.spawn(Connector { client: Arc::downgrade(client), line, bulk, known }.run());
         Ok(link)
+    }
+
+    /// Whether any node has answered so far. Without a majority, nodes answer but give out no session.
+    pub fn has_reached_a_node(&self) -> bool {
+        self.line.was_open.load(Ordering::SeqCst)
     }
 
     /// Ends the link, after waiting a moment for the last messages to reach the node.

@@ -28,6 +28,8 @@ pub(super) struct Line {
     /// Whether the link is being closed, and opens no new stream.
     closing: AtomicBool,
     streaming: AtomicBool,
+    /// Whether any node has ever opened a stream.
+    pub(super) was_open: AtomicBool,
 }
 
 impl Line {
@@ -63,6 +65,7 @@ impl Line {
 
     fn begin(&self, outgoing: mpsc::UnboundedSender<v1::ToNode>) {
         self.set_outgoing(Some(outgoing));
+        self.was_open.store(true, Ordering::SeqCst);
         self.streaming.store(true, Ordering::SeqCst);
     }
 
@@ -112,9 +115,7 @@ impl Connector {
                     in_vain += 1;
                     if in_vain == known.len() {
                         let all = known.join(", ");
-                        tracing::warn!(
-                            "no node can be reached at {all} ({why}); still trying, and programs wait meanwhile"
-                        );
+                        tracing::warn!("no node can be reached at {all} ({why}); still trying");
                     }
                     tokio::time::sleep(backoff).await;
                     backoff = (backoff * 2).min(BACKOFF_MAX);

@@ -2,25 +2,21 @@
 
 use super::plan::{Below, Side, States, Step};
 use crate::say::{complain, say};
+use crate::sentences::Sentences;
 use serde_json::json;
-use std::collections::HashMap;
-use std::time::{Duration, Instant};
-
-/// The time after which the same problem is reported again.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Report {
     json: bool,
     dry: bool,
     /// Whether steps are only for the log.
     quiet: bool,
-    told: HashMap<String, Instant>,
+    troubles: Sentences,
     pub(super) has_trouble: bool,
 }
 
 impl Report {
     pub(super) fn new(json: bool, dry: bool, quiet: bool) -> Report {
-        Report { json, dry, quiet, told: HashMap::new(), has_trouble: false }
+        Report { json, dry, quiet, troubles: Sentences::default(), has_trouble: false }
     }
 
     pub(super) fn is_dry(&self) -> bool {
@@ -66,10 +62,6 @@ impl Report {
 
     pub(super) fn trouble(&mut self, what: &str) {
         self.has_trouble = true;
-        self.told.retain(|_, when| when.elapsed() < TOLD_EVERY);
-        if !self.told.contains_key(what) {
-            complain!("{what}");
-            self.told.insert(what.to_owned(), Instant::now());
-        }
+        self.troubles.say(what);
     }
 }

@@ -338,3 +338,19 @@ fn the_shell_expands_wildcards_on_the_right_side_and_names_a_missing_argument() 
 fn a_watch_after_the_end_of_the_log_is_refused() {
     place("ahead").0.fails("baton watch --after 99999999", 2, "the log ends at entry");
 }
+
+#[test]
+fn commands_say_in_one_sentence_that_they_wait_and_that_a_majority_is_missing() {
+    let mut cluster = Cluster::start();
+    let place = Place::new(&cluster, "few");
+    place.sh("mkdir tree; cd tree; seq 5000 | xargs touch; baton mkdir -p $T/tree");
+    let mut put = place.begin("baton put tree $T");
+    place.sh("until [ -n \"$(baton ls $T/tree)\" ]; do :; done");
+    [1, 2].into_iter().for_each(|id| cluster.kill(id));
+    place.fails("baton ls /", 4, "no majority of the nodes");
+    cluster.restart(1);
+    let ended = put.wait_for_end(Duration::from_secs(60));
+    let said = put.said();
+    assert!(ended.success() && said.lines().count() < 6 && !said.contains("WARN"), "{said}");
+    assert_eq!(place.sh("baton ls $T/tree | wc -l"), "5000\n");
+}
