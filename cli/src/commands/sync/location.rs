@@ -87,7 +87,8 @@ pub(super) fn last_of(path: &[u8]) -> &[u8] {
     path.rsplit(|byte| *byte == b'/').next().unwrap_or(path)
 }
 
-fn in_folder(folder: &[u8], name: &[u8]) -> Below {
+/// Returns the path of a name in a folder.
+pub(super) fn in_folder(folder: &[u8], name: &[u8]) -> Below {
     if folder.is_empty() { name.to_vec() } else { [folder, b"/", name].concat() }
 }
 

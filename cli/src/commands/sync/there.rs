@@ -4,12 +4,13 @@ use super::aside::names_beside;
 use super::here::Here;
 use super::journal::Session;
 use super::late::{HELD_FOR, HELD_MAX};
-use super::location::{Hidden, Location, Outcome, Overtaken, errno, staged};
+use super::location::{Hidden, Location, Outcome, Overtaken, errno, in_folder, staged};
 use super::plan::{Below, Body, Side, Thing, parent};
 use super::rules::Rules;
 use crate::cluster::Connected;
 use crate::poison::unpoisoned;
 use baton_core::limits::INLINE_WRITE_MAX;
+use baton_core::meta::DirEntry;
 use baton_core::meta::ops::RenameHow;
 use baton_core::types::{Attr, Errno, Ino, Kind, Name, Stamp};
 use baton_fs_mount::tree::{LeftOpen, OpenFile, Tree, TreePath, Why, part_name};
@@ -166,17 +167,20 @@ impl There {
         Ok(Some(Thing { id: attr.ino.0, mode: attr.mode & 0o777, time, body }))
     }
 
+    /// Returns the entries of a folder, or none if the folder was removed meanwhile.
+    fn entries(&self, dir: Ino) -> Result<Vec<DirEntry>, Errno> {
+        match self.tree().list(dir) {
+            Err(Errno::ENOENT | Errno::ESTALE) => Ok(Vec::new()),
+            entries => entries,
+        }
+    }
+
     /// Lists one folder, except for things that the rules leave out.
     fn list(&self, dir: Ino, path: &[u8], rules: &Rules) -> Result<Vec<(Below, Thing)>, Why> {
-        let entries = match self.tree().list(dir) {
-            // The folder was removed meanwhile.
-            Err(Errno::ENOENT | Errno::ESTALE) => return Ok(Vec::new()),
-            entries => entries?,
-        };
+        let entries = self.entries(dir)?;
         let mut found = Vec::with_capacity(entries.len());
         for entry in entries {
-            let name = entry.name.as_bytes();
-            let below = if path.is_empty() { name.to_vec() } else { [path, b"/", name].concat() };
+            let below = in_folder(path, entry.name.as_bytes());
             if let Some(attr) = entry.attr.filter(|attr| !rules.skip(&below, attr.kind == Kind::Directory))
                 && let Some(thing) = self.thing(&attr)?
             {
@@ -210,6 +214,29 @@ impl There {
             found.extend(listed.into_iter().flatten());
         }
         Ok(())
+    }
+
+    /// Returns something hidden, and its current path. Hidden names are unique, so it is found even if its folder was
+    /// renamed.
+    fn find_hidden(&self, at: &[u8]) -> Result<Option<(Below, Thing)>, Why> {
+        if let Some(found) = self.look(at)? {
+            return Ok(Some((at.to_vec(), found)));
+        }
+        let name = name_of(at)?;
+        let mut folders = vec![(Below::new(), self.tree().look(&self.root)?.ino)];
+        while let Some((folder, dir)) = folders.pop() {
+            for entry in self.entries(dir)? {
+                let path = in_folder(&folder, entry.name.as_bytes());
+                if entry.name == name {
+                    self.remember(&folder, dir);
+                    return Ok(self.look(&path)?.map(|found| (path, found)));
+                }
+                if entry.kind == Kind::Directory {
+                    folders.push((path, entry.ino));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Sends a new file in one command, if it is short enough for that.
@@ -374,17 +401,17 @@ impl Location for There {
     }
 
     fn discard(&self, hidden: &Hidden) -> Result<Option<Below>, Why> {
-        let Some(found) = self.look(&hidden.at)? else { return Ok(None) };
+        let Some((now, found)) = self.find_hidden(&hidden.at)? else { return Ok(None) };
         let may_be_open = matches!(found.body, Body::File { .. }) && self.late().len() < HELD_MAX;
         // A file that this process may not read is not held open.
         let file = if may_be_open { self.tree().open(Ino(found.id)).ok() } else { None };
         let is_as_found = file.as_ref().is_none_or(|file| file.attr.content.0 as i64 == mark(&found));
         if !hidden.knows(&found) || !is_as_found {
-            return Ok(Some(hidden.at.clone()));
+            return Ok(Some(now));
         }
-        match self.remove(&hidden.at, found.is_folder()) {
+        match self.remove(&now, found.is_folder()) {
             Err(why) if matches!(errno(&why), Some(Errno::ENOTEMPTY | Errno::EEXIST)) => {
-                return Ok(Some(hidden.at.clone()));
+                return Ok(Some(now));
             }
             outcome => outcome?,
         }

@@ -5,7 +5,7 @@ use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::Tree;
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, end_session};
 use baton_tests::harness::{
-    Cluster, Dice, Mount, Net, Process, baton, eventually, eventually_ok, folder, need_fuse, number_from_env, sh,
+    Cluster, Delay, Dice, Mount, Net, Process, baton, eventually, eventually_ok, folder, need_fuse, number_from_env, sh,
 };
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,8 +63,12 @@ impl Kept {
     }
 
     fn begin(&self, options: &[&str]) -> Process {
+        self.begin_at(&self.cluster.addresses(), options)
+    }
+
+    fn begin_at(&self, addresses: &str, options: &[&str]) -> Process {
         let mut command = self.net.as_ref().map_or_else(baton, |net| net.baton(APART));
-        command.args(["sync", "--cluster", &self.cluster.addresses(), "--state"]).arg(&self.state);
+        command.args(["sync", "--cluster", addresses, "--state"]).arg(&self.state);
         command.arg(&self.here).arg("/kept").args(options);
         Process::start("sync", command)
     }
@@ -195,6 +199,25 @@ fn a_folder_that_is_gone_empties_nothing() {
     std::fs::create_dir(&kept.here).unwrap();
     kept.once(&[]);
     assert_eq!(sh(&kept.here, "cat a b"), "1\n2\n");
+}
+
+/// A file is hidden for a moment before it is removed. Over a slow link, that moment is long enough to kill the run.
+#[test]
+fn a_change_that_a_killed_run_had_hidden_comes_back_though_its_folder_was_renamed() {
+    let kept = Kept::new();
+    sh(&kept.here, "mkdir d; echo old > d/f");
+    kept.once(&[]);
+    let mut open = OpenOptions::new().append(true).open(kept.there.join("d/f")).unwrap();
+    sh(&kept.here, "rm d/f");
+    let far = Delay::to(kept.cluster.address(kept.cluster.leader()), Duration::from_millis(150)).address();
+    let mut sync = kept.begin_at(&far, &[]);
+    let is_hidden = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "part");
+    eventually("the file is hidden", SOON, || listed_paths(&kept.there).into_iter().find(is_hidden));
+    sync.kill();
+    open.write_all(b"new\n").unwrap();
+    sh(&kept.there, "mv d e");
+    kept.once(&[]);
+    assert_eq!(sh(&kept.here, "cat e/f"), "old\nnew\n");
 }
 
 /// The network may still carry what a killed run had sent.
