@@ -204,6 +204,20 @@ impl Cluster {
         cluster
     }
 
+    /// Starts three nodes, each of which is this far away from the others, with further words on their command lines.
+    pub fn start_all_apart(each_way: Duration, options: &[&str]) -> Cluster {
+        let mut cluster = Cluster::plan(&[(); 3].map(|()| guardian::folder("node")));
+        let far = [1, 2, 3].map(|id| Delay::to(cluster.address(id), each_way).address());
+        for id in cluster.ids() {
+            let way = |to: u64| format!("{to}={}", if to == id { cluster.address(id) } else { &far[to as usize - 1] });
+            cluster.node_mut(id).peers = Some([1, 2, 3].map(way).join(","));
+            cluster.tell(id, options);
+        }
+        cluster.start_all();
+        cluster.wait_formed();
+        cluster
+    }
+
     /// Returns the address at which one node finds another.
     pub fn way(&self, from: u64, to: u64) -> String {
         let peers = self.node(from).peers.clone().unwrap_or_else(|| self.peers());

@@ -226,7 +226,7 @@ fn d1_a_transfer_that_was_killed_goes_on_where_it_broke_off() {
 }
 
 #[test]
-fn who_fetches_a_folder_gets_what_they_may_read_and_hears_of_the_rest() {
+fn a_user_fetches_the_readable_files_of_a_folder_and_hears_of_the_rest() {
     if !is_root() {
         return eprintln!("SKIPPED: only root can be another user");
     }
@@ -256,6 +256,26 @@ fn a_file_is_fetched_through_a_link_and_takes_no_pipes_place() {
     assert_eq!(place.sh("readlink link; cat real"), "real\nnew\n");
     place.fails("baton get $T/new pipe", 1, "pipe is a device, a pipe or a socket, and stays");
     place.sh("test -p pipe");
+}
+
+#[test]
+fn d3_many_threads_upload_rename_download_and_delete_in_one_folder() {
+    let (place, _) = place("d3");
+    std::thread::scope(|scope| {
+        for me in 0..8 {
+            let lines = format!(
+                "yes {me} | head -50000 > {me}
+                 for round in 1 2 3; do
+                     baton put {me} $T; baton mv $T/{me} $T/last; baton cat $T/last | uniq -c > seen{me}
+                     test $(wc -l < seen{me}) = 1; grep -q 50000 seen{me}
+                     baton create $T/{me}; baton rm $T/{me}
+                 done"
+            );
+            let place = &place;
+            scope.spawn(move || place.sh(&lines));
+        }
+    });
+    assert_eq!(place.sh("baton ls -a $T"), "last\n");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Clusters that are formed and found without an address, each on a network of the test's own.
 
 use baton_proto::v1::{NodeStatus, Role};
-use baton_tests::harness::{Admin, Mount, Net, Process, eventually, eventually_ok, folder};
+use baton_tests::harness::{Admin, Cluster, Mount, Net, Process, eventually, eventually_ok, folder};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::path::Path;
@@ -55,7 +55,7 @@ fn wait_for_voters(address: &str, wanted: usize, within: Duration) {
 }
 
 #[test]
-fn three_machines_become_a_cluster_and_a_fourth_mounts_it_without_an_address() {
+fn b1_three_machines_become_a_cluster_and_a_fourth_mounts_it_without_an_address() {
     let Some(net) = Net::start(4) else { return };
     net.enter();
     let folders = [(); 3].map(|()| folder("node"));
@@ -149,4 +149,34 @@ fn an_empty_folder_starts_nothing_and_says_what_could_be_typed() {
         if said.contains(&address) { Ok(()) } else { Err(format!("it says what it found: {said}")) }
     });
     assert!(std::fs::read_dir(&empty).unwrap().next().is_none(), "the folder is as it was");
+}
+
+#[test]
+fn b3_a_client_finds_a_server_by_multicast_and_any_server_will_do() {
+    let Some(net) = Net::start(3) else { return };
+    net.enter();
+    let _nodes = [node(&net, 0, &["--new"], &folder("node")), node(&net, 1, &["--join"], &folder("node"))];
+    wait_for_voters(&format!("{}:7400", net.address(0)), 2, PATIENCE);
+    assert_eq!(run(&net, 2, &["append", "/log", "found"]).0, Some(0));
+    let follower = format!("{}:7400", net.address(1));
+    assert_eq!(run(&net, 2, &["append", "/log", "passed on", "--cluster", &follower]).0, Some(0));
+    assert_eq!(run(&net, 2, &["cat", "/log"]).1, "found\npassed on\n");
+}
+
+#[test]
+fn e4_client_server_and_storage_nodes_are_different_machines() {
+    let Some(net) = Net::start(5) else { return };
+    net.enter();
+    let mut cluster = Cluster::start_on(&net, &[(); 4].map(|()| folder("node")), &[]);
+    cluster.tell(4, &["--serve", "compute"]);
+    cluster.restart_in_good_order(4);
+    let is_server = || cluster.status(4).nodes.iter().any(|node| node.id == 4 && !node.keeps_files()).then_some(());
+    eventually("node 4 keeps no files", PATIENCE, is_server);
+    (0..3).for_each(|storage| net.cut(storage, 4));
+    let (local, text) = (folder("client").join("song.mp3"), "la ".repeat(100_000));
+    std::fs::write(&local, &text).unwrap();
+    let client = |words: &[&str]| run(&net, 4, &[words, &["--cluster", cluster.address(4)]].concat());
+    assert_eq!(client(&["put", local.to_str().unwrap(), "/"]).0, Some(0));
+    assert!(client(&["cat", "/song.mp3"]).1.contains(&text));
+    assert_eq!(cluster.state(4).unwrap().slices, 0);
 }

@@ -5,6 +5,8 @@ mod discovery;
 mod doubles;
 mod members;
 mod placing;
+mod regions;
+mod replicas;
 mod sharing;
 mod tree;
 mod versions;

@@ -61,7 +61,7 @@ fn wait_for_all_replicas(cluster: &Cluster) {
 }
 
 #[test]
-fn files_lie_where_the_most_specific_rule_says() {
+fn e2_files_lie_where_the_most_specific_rule_says() {
     let mut cluster = cluster();
     // This mount works with the leader, which knows a rule as soon as the file is there.
     let mount = cluster.mount_by(&[cluster.leader()]);

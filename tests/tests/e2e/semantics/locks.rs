@@ -116,7 +116,7 @@ fn a_lock_ends_with_its_process_and_with_its_mount() {
 }
 
 #[test]
-fn holders_and_waiters_are_shown_in_order() {
+fn a5_holders_and_waiters_are_shown_in_order() {
     let cluster = Cluster::start();
     let (a, b) = two(&cluster);
     sh(a.dir(), "touch f");
@@ -274,4 +274,27 @@ fn locks_live_on_when_the_leader_dies() {
     cluster.restart(leader);
     cluster.wait_caught_up(leader, Duration::from_secs(30));
     cluster.assert_sound();
+}
+
+#[test]
+fn c3_writers_get_a_lock_in_the_order_of_their_coming_or_time_out_and_readers_need_none() {
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    sh(a.dir(), "echo first > f");
+    let mut holder = holder(&a.path("f"));
+    assert_eq!(sh(b.dir(), "cat f"), "first\n");
+    assert_eq!(try_sh(b.dir(), "flock -w 0.2 -E 7 f true").code, Some(7));
+    let mut writers = Vec::new();
+    for (number, mount) in [&b, &a, &b, &a].into_iter().enumerate() {
+        let mut command = Command::new("flock");
+        command.arg(mount.path("f")).arg("-c").arg(format!("echo {number} >> '{}'", mount.path("f").display()));
+        writers.push(Process::start("writer", command));
+        eventually("the writer waits", PATIENCE, || {
+            let said = baton().args(["lock", "ls", &cluster.addresses(), "--json"]).output().unwrap().stdout;
+            (String::from_utf8_lossy(&said).matches(r#""waiting":true"#).count() == writers.len()).then_some(())
+        });
+    }
+    holder.kill();
+    writers.iter_mut().for_each(|writer| assert!(writer.wait_for_end(PATIENCE).success()));
+    assert_eq!(sh(b.dir(), "cat f"), "first\n0\n1\n2\n3\n");
 }
