@@ -38,6 +38,7 @@ mod kernel;
 mod locks;
 mod patience;
 mod session;
+mod tick;
 mod told;
 mod under_way;
 
@@ -46,7 +47,6 @@ pub use io::{Config, Input, Output, Patience, SliceFault, SlicePart, Slow, Stats
 pub use told::{Forget, Pages, Part, Valid};
 
 use crate::meta::Query;
-use crate::meta::ops::GetAttr;
 use crate::session::ToMount;
 use crate::types::{Cred, Errno, Ino, SessionId};
 use call::{End, Next, Running, Want};
@@ -57,9 +57,6 @@ use locks::Locks;
 use patience::Hearing;
 use session::{Question, Session, Welcome};
 use under_way::{Calls, is_a_programs};
-
-/// A slice that no node took or had is tried again after this long.
-const RETRY_SLICE_US: u64 = 200_000;
 
 pub struct MountMachine {
     now: u64,
@@ -329,7 +326,7 @@ impl MountMachine {
     }
 }
 
-/// The cluster's side, and time.
+/// The cluster's side.
 impl MountMachine {
     fn node_says(&mut self, message: ToMount) {
         let now = self.now;
@@ -432,52 +429,6 @@ impl MountMachine {
             self.begin_own(own);
         } else if self.locks.break_open(ino) {
             self.out.push(Output::LocksBroken { ino });
-        }
-    }
-
-    fn tick(&mut self) {
-        let now = self.now;
-        // Commands that are sent again have smaller numbers than those that were held back, so they go first.
-        if self.session.tick(now, &mut self.out) {
-            self.send_held_back();
-        }
-        self.retry_slices(RETRY_SLICE_US);
-        if self.locks.is_time_to_ask(now) {
-            self.calls.those(Running::waits_for_grant).into_iter().for_each(|id| self.ask_for_grant(id));
-        }
-        // The lease is renewed for the copies that are left.
-        self.with_kernel(Kernel::tick);
-        self.renew_lease();
-        self.with_kernel(Kernel::sweep);
-        self.kernel.tick_locations(now).into_iter().for_each(|call| self.go_on(call, Running::let_go));
-        // Calls lose patience last, because everything above may have ended them.
-        if self.hearing.has_to_ask(&self.calls, now) {
-            self.begin_own(vec![Call::Ask(GetAttr { ino: Ino::ROOT }.into())]);
-        }
-        self.hearing.due(&self.calls, now).into_iter().for_each(|id| self.lose_patience(id));
-    }
-
-    fn retry_slices(&mut self, after: u64) {
-        let now = self.now;
-        for id in self.calls.those(|running| running.lacks_slice(after, now)) {
-            self.go_on(id, |running| running.retry_slice(now));
-        }
-    }
-
-    /// Logs that a call is slow. On a soft mount the call fails when its time is over.
-    fn lose_patience(&mut self, id: CallId) {
-        let Some(running) = self.calls.get_mut(id) else { return };
-        let slow = self.hearing.lose_patience(running, self.session.is_up(), self.now);
-        let (gives_up, waits_for_grant) = (slow.gives_up, running.waits_for_grant());
-        // If the call still comes into the queue, it must not stay there, nor be given a lock that nobody wants.
-        let withdrawn = running.call.position_in_queue(id);
-        self.out.push(Output::Slow(slow));
-        if gives_up && waits_for_grant {
-            // The call takes back its place in the queue first.
-            self.interrupt(id);
-        } else if gives_up {
-            self.finish(id, Err(Errno::ETIMEDOUT));
-            self.begin_own(withdrawn.into_iter().map(|cancel| Call::Do(cancel.into())).collect());
         }
     }
 
