@@ -68,7 +68,7 @@ pub const LOCKED_AT_ONCE: usize = 8;
 /// Each snapshot adds a layer that every read looks through.
 pub const LAYERS_MAX: usize = 8;
 /// The number of objects that a node examines in each tick to release unused ones, and the number of copies of departed
-/// mounts that the node forgets in each tick. A mount may have had 100,000 copies, and a node may hold a million
+/// mounts that the node forgets in each tick. A mount may have had a million copies, and a node may hold as many
 /// objects: to handle all of them at once would take seconds.
 pub const SWEPT_AT_ONCE: usize = 8_192;
 pub const FORGOTTEN_AT_ONCE: usize = 8_192;
@@ -86,6 +86,8 @@ pub const WATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const WATCH_BATCH_BYTES: usize = 64 * 1024;
 /// The most streams of changes that one node serves at once. Each holds two messages at most.
 pub const WATCHERS_MAX: usize = 256;
+/// The most copies that one mount has. A file takes three: its name, its rights and its attributes.
+pub const COPIES_OF_MOUNT_MAX: usize = 1_000_000;
 /// The most entries in one answer to a directory listing.
 pub const LISTING_MAX: usize = 1024;
 /// The most groups of a caller: Linux's NGROUPS_MAX.

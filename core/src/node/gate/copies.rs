@@ -15,10 +15,12 @@
 //!   while after that;
 //! * a copy that was asked back is not given to the same mount again before the mount has sent `Returned`.
 
+use crate::limits::COPIES_OF_MOUNT_MAX;
 use crate::meta::Query;
 use crate::node::io::Conn;
 use crate::types::{Ino, Name, Object};
 use std::collections::{BTreeMap, BTreeSet, btree_set};
+use std::ops::RangeInclusive;
 
 /// For this long after a recall, no copies of the object are given out.
 const PEACE_US: u64 = 1_000_000;
@@ -27,10 +29,9 @@ const PEACE_US: u64 = 1_000_000;
 /// that changes the directory spends at most about a tenth of its time waiting for recalls.
 const PEACE_TIMES: u64 = 10;
 const PEACE_MIN_US: u64 = 1_000;
-/// The most copies given out in all (some hundred megabytes of memory), and to one mount.
-const COPIES_MAX: usize = 1_000_000;
-const COPIES_OF_MOUNT_MAX: usize = 100_000;
-/// The most names of one directory whose copies are recalled at once. The next ones follow when these have come back.
+/// The most copies given out in all: some hundred megabytes of memory.
+const COPIES_MAX: usize = 2_000_000;
+/// The most copies of one directory's objects that are recalled at once. The next ones follow when these have come back.
 const RECALLED_AT_ONCE: usize = 4_096;
 
 /// The reason for a copy.
@@ -49,6 +50,11 @@ impl CopyUse {
             _ => CopyUse::Saves,
         }
     }
+
+    /// Returns how much of a bound such copies may fill. The rest is kept for those that protect pages.
+    fn share_of(self, bound: usize) -> usize {
+        if self == CopyUse::Saves { bound - bound / 8 } else { bound }
+    }
 }
 
 /// The copies that mounts have. Each node knows those of its own mounts.
@@ -65,7 +71,7 @@ pub struct CopiesStatus {
 #[derive(Default)]
 pub(super) struct Copies {
     /// The mounts that have a copy of each object.
-    of: BTreeMap<Object, BTreeMap<Conn, Given>>,
+    of: BTreeMap<(Object, Conn), Given>,
     holders: BTreeMap<Conn, Holder>,
     /// Mounts that have no copies any more, and the objects for which `of` may still list them. These mounts get no
     /// copies until the old ones are removed from `of`.
@@ -127,9 +133,9 @@ impl Copies {
     pub(super) fn returned(&mut self, conn: Conn, objects: &[Object], now: u64) -> Vec<(Object, u64)> {
         let mut back = Vec::new();
         for object in objects {
-            let Some(asked_back) = self.of.get(object).and_then(|by| by.get(&conn)?.asked_back) else { continue };
+            let Some(asked_back) = self.get(conn, object).and_then(|given| given.asked_back) else { continue };
             self.remove(conn, object);
-            if !self.of.contains_key(object) {
+            if !self.is_given(object) {
                 back.push((object.clone(), now - asked_back));
             }
         }
@@ -138,7 +144,15 @@ impl Copies {
 
     /// Whether this mount's copy was asked back, if it has one.
     fn asked_back(&self, conn: Conn, object: &Object) -> Option<bool> {
-        Some(self.of.get(object)?.get(&conn)?.asked_back.is_some())
+        Some(self.get(conn, object)?.asked_back.is_some())
+    }
+
+    fn get(&self, conn: Conn, object: &Object) -> Option<&Given> {
+        self.of.get(&(object.clone(), conn))
+    }
+
+    fn is_given(&self, object: &Object) -> bool {
+        self.holders(object).next().is_some()
     }
 
     pub(super) fn empty(&mut self, conn: Conn) {
@@ -147,17 +161,12 @@ impl Copies {
     }
 
     fn remove(&mut self, conn: Conn, object: &Object) {
-        if let Some(by) = self.of.get_mut(object) {
-            if by.remove(&conn).is_some()
-                && let Some(given) = self.given_of.get_mut(&object.ino())
-            {
-                *given -= 1;
-                if *given == 0 {
-                    self.given_of.remove(&object.ino());
-                }
-            }
-            if by.is_empty() {
-                self.of.remove(object);
+        if self.of.remove(&(object.clone(), conn)).is_some()
+            && let Some(given) = self.given_of.get_mut(&object.ino())
+        {
+            *given -= 1;
+            if *given == 0 {
+                self.given_of.remove(&object.ino());
             }
         }
         if let Some(holder) = self.holders.get_mut(&conn) {
@@ -216,7 +225,8 @@ impl Copies {
         let Some(holder) = self.holders.get_mut(&conn) else { return false };
         let peace = use_of_it == CopyUse::Saves && self.peace.get(&quiet(object)).is_some_and(|until| *until > now);
         let is_gone = self.gone.contains_key(&conn);
-        let is_full = self.of.len() >= COPIES_MAX || holder.has.len() >= COPIES_OF_MOUNT_MAX;
+        let is_full = self.of.len() >= use_of_it.share_of(COPIES_MAX)
+            || holder.has.len() >= use_of_it.share_of(COPIES_OF_MOUNT_MAX);
         if holder.until <= now || peace || is_full || is_gone {
             return false;
         }
@@ -231,7 +241,7 @@ impl Copies {
         let Some(holder) = self.holders.get_mut(&conn) else { return };
         if holder.has.insert(object.clone()) {
             let given = Given { since: now, asked_back: None };
-            self.of.entry(object.clone()).or_default().insert(conn, given);
+            self.of.insert((object.clone(), conn), given);
             *self.given_of.entry(object.ino()).or_default() += 1;
             self.given += 1;
         }
@@ -244,21 +254,16 @@ impl Copies {
 
     /// Returns this file's or directory's objects of which mounts have copies, but no more than are recalled at once.
     pub(super) fn given_objects(&self, ino: Ino) -> Vec<Object> {
-        if !self.are_given(ino) {
-            return Vec::new();
-        }
-        let whole = [Object::Whole(ino), Object::Rights(ino)];
-        let mut given: Vec<Object> = whole.into_iter().filter(|object| self.of.contains_key(object)).collect();
-        let names = Object::Entry(ino, Name::first())..;
-        let of_dir = |object: &&Object| matches!(object, Object::Entry(dir, _) if *dir == ino);
-        given.extend(self.of.range(names).map(|(object, _)| object).take_while(of_dir).take(RECALLED_AT_ONCE).cloned());
+        let listed = self.listed(Some(ino)).take(RECALLED_AT_ONCE);
+        let mut given: Vec<Object> = listed.map(|((object, _), _)| object.clone()).collect();
+        given.dedup();
         given
     }
 
     /// Removes from the object's list the mounts whose copies are no longer valid.
     fn forget_who_has_nothing(&mut self, object: &Object, now: u64) {
-        let holders = self.of.get(object).into_iter().flat_map(BTreeMap::keys);
-        let over: Vec<Conn> = holders.filter(|conn| self.has_nothing(**conn, now)).copied().collect();
+        let holders = self.holders(object).map(|(conn, _)| conn);
+        let over: Vec<Conn> = holders.filter(|conn| self.has_nothing(*conn, now)).collect();
         over.into_iter().for_each(|conn| self.remove(conn, object));
     }
 
@@ -268,8 +273,7 @@ impl Copies {
         let mut asked: BTreeMap<Conn, Vec<Object>> = BTreeMap::new();
         for object in objects {
             self.forget_who_has_nothing(object, now);
-            let Some(holders) = self.of.get_mut(object) else { continue };
-            for (conn, given) in holders {
+            for ((_, conn), given) in self.of.range_mut(all_of(object)) {
                 if !keeps(object, *conn, by) {
                     let new = given.asked_back.is_none();
                     given.asked_back.get_or_insert(now);
@@ -290,7 +294,7 @@ impl Copies {
     pub(super) fn share_names(&mut self, objects: &[Object], by: Option<Conn>, now: u64) {
         let Some(conn) = by.filter(|conn| !self.gone.contains_key(conn)) else { return };
         let names = objects.iter().filter(|object| matches!(object, Object::Entry(..)));
-        if names.clone().any(|name| self.of.get(name).is_some_and(|holders| holders.contains_key(&conn))) {
+        if names.clone().any(|name| self.get(conn, name).is_some()) {
             for name in names {
                 self.insert(conn, name, now);
             }
@@ -306,11 +310,11 @@ impl Copies {
 
     /// Returns the mounts that have a copy of this object.
     pub(super) fn holders(&self, object: &Object) -> impl Iterator<Item = (Conn, &Given)> {
-        self.of.get(object).into_iter().flatten().map(|(conn, given)| (*conn, given))
+        self.of.range(all_of(object)).map(|((_, conn), given)| (*conn, given))
     }
 
     /// Returns the copies of one file's or directory's objects, or all copies.
-    pub(super) fn listed(&self, of: Option<Ino>) -> impl Iterator<Item = (&Object, &BTreeMap<Conn, Given>)> {
+    pub(super) fn listed(&self, of: Option<Ino>) -> impl Iterator<Item = (&(Object, Conn), &Given)> {
         let names = |ino| Object::Entry(ino, Name::first());
         let parts = match of {
             Some(ino) => {
@@ -320,8 +324,13 @@ impl Copies {
             }
             None => vec![Object::Whole(Ino(0))..names(Ino(u64::MAX))],
         };
-        parts.into_iter().flat_map(|part| self.of.range(part))
+        parts.into_iter().flat_map(|part| self.of.range((part.start, Conn(0))..(part.end, Conn(0))))
     }
+}
+
+/// Returns the keys of all copies of an object.
+fn all_of(object: &Object) -> RangeInclusive<(Object, Conn)> {
+    (object.clone(), Conn(0))..=(object.clone(), Conn(u64::MAX))
 }
 
 /// Whether a mount keeps its copy of an object that changes by a command of the mount `by`.

@@ -64,15 +64,13 @@ impl Gate {
         connected: &Connected,
     ) -> Vec<CopyRow> {
         let (now, names) = (here.mono(), Names::new(here, connected));
-        let held = self.copies.listed(of).flat_map(|(object, holders)| {
-            let holders = holders.iter().filter(|(conn, _)| !self.copies.has_nothing(**conn, now));
-            holders.map(|(conn, given)| CopyRow {
-                object: object.clone(),
-                client: names.of(*conn),
-                since: now - given.since,
-                asked_back: given.asked_back.map(|at| now - at),
-                waits: None,
-            })
+        let held = self.copies.listed(of).filter(|((_, conn), _)| !self.copies.has_nothing(*conn, now));
+        let held = held.map(|((object, conn), given)| CopyRow {
+            object: object.clone(),
+            client: names.of(*conn),
+            since: now - given.since,
+            asked_back: given.asked_back.map(|at| now - at),
+            waits: None,
         });
         let waiting = self.admission.waiting.iter().flat_map(|(session, list)| list.iter().map(|w| (*session, w)));
         let waiting = waiting.flat_map(|(session, waiting)| {

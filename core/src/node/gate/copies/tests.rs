@@ -48,21 +48,19 @@ fn event() -> impl Strategy<Value = Event> {
 /// to be removed.
 fn assert_sound(copies: &Copies, now: u64) {
     let mut counted: BTreeMap<Ino, u32> = BTreeMap::new();
-    for (object, holders) in &copies.of {
-        *counted.entry(object.ino()).or_default() += holders.len() as u32;
-        for conn in holders.keys() {
-            let has = copies.holders.get(conn).is_some_and(|holder| holder.has.contains(object));
-            assert!(has || copies.has_nothing(*conn, now), "{conn:?} has no {object:?}");
-        }
+    for (object, conn) in copies.of.keys() {
+        *counted.entry(object.ino()).or_default() += 1;
+        let has = copies.holders.get(conn).is_some_and(|holder| holder.has.contains(object));
+        assert!(has || copies.has_nothing(*conn, now), "{conn:?} has no {object:?}");
     }
     assert_eq!(counted, copies.given_of);
     for ino in (0..INOS).map(Ino) {
-        let all = copies.of.keys().filter(|object| object.ino() == ino);
+        let all = copies.of.keys().filter(|(object, _)| object.ino() == ino);
         assert!(copies.listed(Some(ino)).map(|(object, _)| object).eq(all));
     }
     assert!(copies.listed(None).map(|(object, _)| object).eq(copies.of.keys()));
     for (conn, holder) in &copies.holders {
-        assert!(holder.has.iter().all(|object| copies.of[object].contains_key(conn)));
+        assert!(holder.has.iter().all(|object| copies.get(*conn, object).is_some()));
     }
 }
 
@@ -82,8 +80,7 @@ proptest! {
                     for conn in copies.ask_back(std::slice::from_ref(&object), None, now).into_keys() {
                         prop_assert!(copies.holders[&conn].has.contains(&object), "it is waited for in vain");
                     }
-                    let good = |conn: &Conn| !copies.has_nothing(*conn, now);
-                    prop_assert!(copies.of.get(&object).is_none_or(|holders| holders.keys().all(good)));
+prop_assert!(copies.holders(&object).all(|(conn, _)| !copies.has_nothing(conn, now)));
                 }
                 Event::Returned(conn, object) => drop(copies.returned(conn, &[object], now)),
                 Event::Pass(time) => {
