@@ -11,7 +11,8 @@ use crate::link::{Link, OnParts, OnPlaced};
 use crate::metrics::{Counting, Metrics};
 use crate::poison::unpoisoned;
 use baton_core::mount::{
-    Call, CallId, Config, Done, Forget, Input, MountMachine, Output, Part, Patience, SliceFault, Slow, Stats, Valid,
+    Caching, Call, CallId, Config, Done, Forget, Input, MountMachine, Output, Part, Patience, SliceFault, Slow, Stats,
+    Valid,
 };
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Errno, Ino, SessionId};
@@ -98,6 +99,11 @@ impl Client {
         if self.link.set(link).is_err() {
             tracing::error!("a client was given a second link; the first one stays");
         }
+    }
+
+    /// Sets the size and the purpose of the cache of names and attributes.
+    pub fn set_caching(&self, caching: Caching) {
+        self.lock().set_caching(caching);
     }
 
     /// Sets the supplementary groups of all callers, for callers on another computer. Call this once, before the first

@@ -98,6 +98,22 @@ pub struct Config {
     pub patience: Patience,
 }
 
+/// The size and the purpose of the cache of names and attributes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Caching {
+    /// The memory for copies. A file takes about 1.5 kB.
+    pub bytes: usize,
+    /// Whether listings bring copies of their entries, and are asked ahead. A kernel asks about each entry next, while
+    /// a command takes the attributes from the listing itself.
+    pub listings: bool,
+}
+
+impl Default for Caching {
+    fn default() -> Caching {
+        Caching { bytes: 128 << 20, listings: true }
+    }
+}
+
 /// The time limit for programs' calls, and what happens after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {

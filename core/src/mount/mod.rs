@@ -24,12 +24,13 @@
 //! happen next. A part may use those to its left:
 //!
 //! ```text
-//!   call, told, io <- under_way, handles, session <- locks, patience, copies <- kernel <- MountMachine
+//!   call, told, io <- under_way, handles, session <- locks, patience, copies, ahead <- kernel <- MountMachine
 //! ```
 //! Invariants:
 //! * commands are numbered without gaps, and each is sent until it is answered; a reply is taken once;
 //! * a mount says that it does not hold an object only when no earlier open could still succeed.
 
+mod ahead;
 mod call;
 mod copies;
 mod handles;
@@ -43,12 +44,13 @@ mod told;
 mod under_way;
 
 pub use call::{Call, CallId, Done, Handle};
-pub use io::{Config, Input, Output, Patience, SliceFault, SlicePart, Slow, Stats};
+pub use io::{Caching, Config, Input, Output, Patience, SliceFault, SlicePart, Slow, Stats};
 pub use told::{Forget, Pages, Part, Valid};
 
-use crate::meta::Query;
-use crate::session::ToMount;
+use crate::meta::{Fact, Query};
+use crate::session::{Reply, ToMount};
 use crate::types::{Cred, Errno, Ino, SessionId};
+use ahead::{Ahead, NOBODY};
 use call::{End, Next, Running, Want};
 use copies::Copies;
 use handles::{Handles, Opened};
@@ -67,6 +69,7 @@ pub struct MountMachine {
     handles: Handles,
     locks: Locks,
     copies: Copies,
+    ahead: Ahead,
     kernel: Kernel,
     hearing: Hearing,
 }
@@ -82,9 +85,14 @@ impl MountMachine {
             handles: Handles::default(),
             locks: Locks::default(),
             copies: Copies::default(),
+            ahead: Ahead::default(),
             kernel: Kernel::default(),
             hearing: Hearing::new(config.patience),
         }
+    }
+
+    pub fn set_caching(&mut self, caching: Caching) {
+        self.copies.caching = caching;
     }
 
     /// Takes an input at `now` (microseconds of a clock that never goes back), and returns what to do, in order.
@@ -232,7 +240,15 @@ impl MountMachine {
         let for_pages = self.calls.get(id).is_some_and(|running| running.call.is_for_pages());
         let keep = self.copies.want(&query, for_pages, now);
         self.renew_lease();
+        self.ahead.missed(&query, now);
         self.ask_node(id, cred, if keep { self.copies.whole_page(query) } else { query }, keep);
+        self.ask_ahead();
+    }
+
+    fn ask_ahead(&mut self) {
+        while let Some(query) = self.ahead.next(|query| self.copies.want(query, false, self.now)) {
+            self.ask_node(NOBODY, Cred::ROOT, query, true);
+        }
     }
 
     fn ask_node(&mut self, call: CallId, cred: Cred, query: Query, keep: bool) {
@@ -351,14 +367,7 @@ impl MountMachine {
                 self.send_held_back();
             }
             ToMount::Copies(left) => self.copies.come_ahead(left),
-            ToMount::Answer { id, reply, facts } => {
-                if let Some(Question { call, said, .. }) = self.session.answered(id) {
-                    self.copies.listed(&reply, &facts);
-                    let kept =
-                        !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
-                    self.go_on(call, |running| running.answered(reply, kept, now));
-                }
-            }
+            ToMount::Answer { id, reply, facts } => self.answered(id, reply, facts),
             ToMount::Lease { sent, lasts, date } => {
                 self.copies.lease.came(sent, lasts, now);
                 self.copies.lease.is_now(date, now);
@@ -377,6 +386,18 @@ impl MountMachine {
             }
             ToMount::WhoUses { question, ino } => self.out.push(Output::Tell(self.handles.who_uses(question, ino))),
         }
+    }
+
+    fn answered(&mut self, id: u64, reply: Reply, facts: Vec<Fact>) {
+        let (now, Some(Question { call, query, said, .. })) = (self.now, self.session.answered(id)) else { return };
+        self.copies.listed(&reply, &facts);
+        self.ahead.answered(call, &query, &reply, &facts, now);
+        let kept = !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
+        self.go_on(call, |running| running.answered(reply, kept, now));
+        if self.copies.is_nearly_full() {
+            self.with_kernel(Kernel::sweep);
+        }
+        self.ask_ahead();
     }
 
     fn welcomed(&mut self, session: SessionId, nonce: u64) {

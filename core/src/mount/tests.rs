@@ -1,5 +1,6 @@
 //! A mount against a node that says what each test wants it to.
 
+mod bulk;
 mod copies;
 mod locations;
 mod locks;

@@ -25,6 +25,7 @@ impl MountMachine {
         self.with_kernel(Kernel::tick);
         self.renew_lease();
         self.with_kernel(Kernel::sweep);
+        self.copies.free_ended();
         self.kernel.tick_locations(now).into_iter().for_each(|call| self.go_on(call, Running::let_go));
         // Calls lose patience last, because everything above may have ended them.
         if self.hearing.has_to_ask(&self.calls, now) {

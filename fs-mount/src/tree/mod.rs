@@ -27,7 +27,7 @@ use crate::fuse::Who;
 use baton_core::limits::LISTING_MAX;
 use baton_core::meta::ops::{GetAttr, ListRules, Lookup, LookupName, ReadDir, ReadLayout, ReadLink};
 use baton_core::meta::{Answer, DirEntry, Layout, Op, Query};
-use baton_core::mount::{Call, Done, Handle};
+use baton_core::mount::{Caching, Call, Done, Handle};
 use baton_core::types::{Attr, Cookie, Errno, Files, Ino, Kind, Name, Rule, Rules};
 use bytes::Bytes;
 use room::Room;
@@ -35,6 +35,7 @@ use std::sync::Arc;
 
 /// The most symbolic links that are followed in one path: Linux's own limit.
 const LINKS_MAX: usize = 40;
+const CACHING: Caching = Caching { bytes: 16 << 20, listings: false };
 
 /// The cluster's tree, as one user may see and change it.
 pub struct Tree {
@@ -80,6 +81,7 @@ impl Tree {
 
     /// Returns the tree for another user. The client must know this user's groups ([`Client::set_groups`]).
     pub fn as_user(client: Arc<Client>, uid: u32, gid: u32) -> Tree {
+        client.set_caching(CACHING);
         Tree { client, who: Who { uid, gid, pid: std::process::id() }, room: Room::default() }
     }
 

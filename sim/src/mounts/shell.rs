@@ -4,7 +4,7 @@ use super::mistakes::{Heard, Mistakes};
 use crate::clock::Clock;
 use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
-use baton_core::mount::{Config, Forget, Input, MountMachine, Output, Patience};
+use baton_core::mount::{Caching, Config, Forget, Input, MountMachine, Output, Patience};
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::SessionId;
 
@@ -45,7 +45,11 @@ impl Shell {
     pub(super) fn start(&mut self, scene: &mut Scene) {
         let mount = self.mount;
         let (client, nonce) = (format!("host{mount}:/mnt"), scene.rng.next());
-        self.machine = Some(MountMachine::new(Config { client, nonce, patience: Patience::default() }));
+        let machine = self.machine.insert(MountMachine::new(Config { client, nonce, patience: Patience::default() }));
+        if nonce.is_multiple_of(4) {
+            // This cache has room for a few files only, so copies go back all the time.
+            machine.set_caching(Caching { bytes: 6_000, ..Caching::default() });
+        }
         self.incarnation += 1;
         self.frozen_until = 0;
         self.heard = scene.now;

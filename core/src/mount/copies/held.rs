@@ -9,6 +9,8 @@ const RECORDS_MAX: usize = 128;
 #[derive(Default)]
 pub(crate) struct Held {
     records: Vec<Record>,
+    /// The memory that the records took when the last one came.
+    bytes: usize,
     pub(crate) since: u64,
     pub(super) used: u64,
     pub(crate) kernel: Known,
@@ -60,12 +62,23 @@ impl Held {
             (Record::Range { from: a, max: m, .. }, Record::Range { from: b, max: n, .. }) => (a, m) == (b, n),
             _ => false,
         };
-        match self.records.iter().position(place) {
-            Some(at) => self.records[at] = record,
-            // Questions about ever new parts of one object go to the node.
-            None if self.records.len() < RECORDS_MAX => self.records.push(record),
-            None => {}
+        // The oldest part of a long listing makes room for the next one.
+        let is_full = self.records.len() >= RECORDS_MAX;
+        let oldest = || self.records.iter().position(|record| is_full && matches!(record, Record::Range { .. }));
+        match self.records.iter().position(place).or_else(oldest) {
+            Some(at) => drop(self.records.remove(at)),
+            // Questions about ever new attributes of one object go to the node.
+            None if is_full => return,
+            None => self.records.reserve_exact(1),
         }
+        self.records.push(record);
+        self.bytes = self.records.iter().map(weight).sum();
+    }
+
+    /// Returns the memory that the copy of this object takes. The nodes of a B-tree are two thirds full.
+    pub(super) fn weight(&self, object: &Object) -> usize {
+        let name = if let Object::Entry(_, name) = object { 2 * name.as_bytes().len() } else { 0 };
+        size_of::<(Object, Held)>() * 3 / 2 + name + self.bytes
     }
 
     /// The object that the name stands for.
@@ -75,4 +88,16 @@ impl Held {
             _ => None,
         })
     }
+}
+
+fn weight(record: &Record) -> usize {
+    /// The memory for a usual name of a listing.
+    const NAME: usize = 48;
+    let outside = match record {
+        Record::Range { found, .. } => size_of_val(&found[..]) + found.len() * NAME,
+        Record::Value(_, Some(Value::Inode(inode))) => inode.target.len(),
+        Record::Value(_, Some(Value::Xattr(bytes) | Value::XattrNames(bytes))) => bytes.len(),
+        Record::Value(..) => 0,
+    };
+    size_of::<Record>() + outside
 }

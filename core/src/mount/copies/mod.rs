@@ -8,6 +8,8 @@
 //!                                     |
 //!         Recall, end of the lease ---+--> gone
 //! ```
+//! The copies are bounded in bytes ([`Caching`]). Shortly before the bound, the least recently used ones go back.
+//!
 //! Invariants:
 //! * a record is used only while its object's copy is held and the lease lasts;
 //! * a fact about an object that was given back is not believed before the node has heard of that, because the node may
@@ -20,31 +22,36 @@ mod messages;
 
 pub(super) use held::Held;
 
-use super::io::{Output, Stats};
-use crate::limits::LISTING_MAX;
+use super::io::{Caching, Output, Stats};
+use crate::limits::{COPIES_OF_MOUNT_MAX, FORGOTTEN_AT_ONCE, LISTING_MAX};
 use crate::meta::ops::ReadDir;
 use crate::meta::{Answer, Fact, Query};
 use crate::session::{Reply, ToNode};
 use crate::types::{Cred, Ino, Object};
 use lease::Lease;
 use messages::Messages;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 
-/// A copy that was not used for this long is given back; sooner if there are many.
+/// A copy that was not used for this long is given back.
 const UNUSED_US: u64 = 30_000_000;
-const UNUSED_OF_MANY_US: u64 = 2_000_000;
 /// The most objects that one message gives back.
 const GIVE_BACK_MAX: usize = 4_096;
-/// The most objects of which there are copies, and the number from which on there are many.
-const COPIES_MAX: usize = 100_000;
-const COPIES_MANY: usize = COPIES_MAX / 2;
+/// The most copies that one sweep gives back. All programs wait meanwhile.
+const SWEPT_MAX: usize = 4 * GIVE_BACK_MAX;
+/// The most copies that only save questions. The others are kept for those that protect pages.
+const SAVING_MAX: usize = COPIES_OF_MOUNT_MAX / 4 * 3;
 /// The kernel may keep an answer for this much longer than it was told, because it counts in ticks and rounds up.
 pub(super) const KERNEL_ROUNDS_US: u64 = 20_000;
 
 #[derive(Default)]
 pub(super) struct Copies {
     pub(super) lease: Lease,
+    pub(super) caching: Caching,
     held: BTreeMap<Object, Held>,
+    /// The memory that `held` takes.
+    bytes: usize,
+    /// Copies that have ended. They are freed in steps, because the kernel's pages cannot wait for that.
+    ended: btree_map::IntoIter<Object, Held>,
     messages: Messages,
     /// Copies of objects as this mount's own commands left them, by the commands' numbers. These copies count when the
     /// replies are here.
@@ -69,10 +76,12 @@ impl Copies {
     }
 
     pub(super) fn remove(&mut self, object: &Object) -> Option<Held> {
-        self.held.remove(object)
+        self.held.remove(object).inspect(|held| self.bytes -= held.weight(object))
     }
 
     pub(super) fn insert(&mut self, object: Object, held: Held) {
+        self.remove(&object);
+        self.bytes += held.weight(&object);
         self.held.insert(object, held);
     }
 
@@ -83,7 +92,12 @@ impl Copies {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.held.len() < COPIES_MAX
+        self.held.len() < COPIES_OF_MOUNT_MAX
+    }
+
+    /// Whether some copies should go back, so that the next answers can bring new ones.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.bytes > self.caching.bytes / 8 * 7 || self.held.len() > SAVING_MAX / 8 * 7
     }
 
     /// Returns the object that a name stands for, if there is a copy of the name.
@@ -112,11 +126,11 @@ impl Copies {
     /// Whether the answer to a question should bring copies. Copies that protect the kernel's pages have room that no
     /// others may take.
     pub(super) fn want(&mut self, query: &Query, for_pages: bool, now: u64) -> bool {
-        if !for_pages && query.about().is_none() {
+        if !for_pages && query.about().is_none() || !self.caching.listings && matches!(query, Query::ReadDir(_)) {
             return false;
         }
         self.lease.will_be_used(now);
-        self.held.len() < if for_pages { COPIES_MAX } else { COPIES_MANY }
+        if for_pages { self.has_room() } else { self.bytes < self.caching.bytes && self.held.len() < SAVING_MAX }
     }
 
     /// Lists as many entries at once as a node answers, if they come with copies. The program's next pages are then
@@ -181,11 +195,14 @@ impl Copies {
             if is_leaving(&object) || self.messages.are_giving_back(&object) {
                 continue;
             }
-            let held = self.held.entry(object).or_insert_with(|| Held::new(now));
+            let held = self.held.entry(object.clone()).and_modify(|held| self.bytes -= held.weight(&object));
+            let held = held.or_insert_with(|| Held::new(now));
             held.used = now;
             if !shrinks {
                 held.keep(record);
             }
+            self.bytes += held.weight(&object);
+            self.ended.next();
         }
         true
     }
@@ -209,21 +226,31 @@ impl Copies {
         self.stats.recalled += objects as u64;
     }
 
-    /// Returns copies that nobody used for a while and that the kernel knows nothing of.
+    /// Returns copies that the kernel knows nothing of, and that nobody used for a while. If the cache is nearly full,
+    /// returns its least recently used eighth.
     pub(super) fn unused(&self, is_in_use: impl Fn(&Object) -> bool, now: u64) -> Vec<Object> {
-        let (patience, most) = match self.held.len() {
-            0..COPIES_MANY => (UNUSED_US, GIVE_BACK_MAX),
-            _ => (UNUSED_OF_MANY_US, COPIES_MANY),
+        let (patience, most) = match self.is_nearly_full() {
+            true => (1, SWEPT_MAX.min(self.held.len().div_ceil(8))),
+            false => (UNUSED_US, SWEPT_MAX),
         };
-        let unused = |held: &Held| held.kernel.is_over(now) && held.used + patience <= now;
-        let unused = self.held.iter().filter(|(object, held)| unused(held) && !is_in_use(object));
-        unused.take(most).map(|(object, _)| object.clone()).collect()
+        let is_unused = |held: &Held| held.kernel.is_over(now) && held.used + patience <= now;
+        let unused = self.held.iter().filter(|(object, held)| is_unused(held) && !is_in_use(object));
+        let mut unused: Vec<(u64, &Object)> = unused.map(|(object, held)| (held.used, object)).collect();
+        if unused.len() > most {
+            unused.select_nth_unstable_by_key(most, |(used, _)| *used);
+        }
+        unused.into_iter().take(most).map(|(_, object)| object.clone()).collect()
+    }
+
+    /// Frees some of the copies that have ended.
+    pub(super) fn free_ended(&mut self) {
+        self.ended.nth(FORGOTTEN_AT_ONCE);
     }
 
     /// Gives copies back of the mount's own accord.
     pub(super) fn give_back(&mut self, objects: Vec<Object>, out: &mut Vec<Output>) {
         for some in objects.chunks(GIVE_BACK_MAX) {
-            some.iter().for_each(|object| drop(self.held.remove(object)));
+            some.iter().for_each(|object| drop(self.remove(object)));
             self.messages.gives_back(some);
             out.push(Output::Tell(ToNode::GaveBack(some.to_vec())));
         }
@@ -231,7 +258,11 @@ impl Copies {
 
     /// Drops all copies.
     pub(super) fn clear(&mut self) {
-        self.held.clear();
+        let held = std::mem::take(&mut self.held);
+        if held.len() > self.ended.len() {
+            self.ended = held.into_iter();
+        }
+        self.bytes = 0;
         self.left.clear();
         self.lease.end();
         self.messages.say_empty();

@@ -48,7 +48,9 @@ use std::collections::BTreeMap;
 /// The time in which a program takes the answer to its lookup. If the kernel keeps the name, the answer starts the
 /// name's time again, so the notice to forget it must not come earlier.
 const ANSWER_US: u64 = 50_000;
+/// The time between two sweeps, as a rule and while the cache is nearly full.
 const SWEEP_US: u64 = 1_000_000;
+const SWEEP_FULL_US: u64 = 50_000;
 /// A file counts as quiet when its last change is this long ago.
 const QUIET_US: u64 = 5_000_000;
 
@@ -255,7 +257,7 @@ impl Kernel {
     /// Now and then, gives back copies that nobody used for a while: at once if the kernel knows nothing of them, else
     /// when it has forgotten them.
     pub(super) fn sweep(&mut self, mount: &mut Context<'_>) {
-        if mount.now < self.swept + SWEEP_US {
+        if mount.now < self.swept + if mount.copies.is_nearly_full() { SWEEP_FULL_US } else { SWEEP_US } {
             return;
         }
         self.swept = mount.now;

@@ -20,7 +20,7 @@ use crate::types::{Ino, Object};
 
 /// Returns until when the kernel, which is about to be told what a name stands for, may know it; 0 if not at all.
 pub(super) fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: Ino, longest: u64, now: u64) -> u64 {
-    if !copies.holds(&Object::Rights(found)) {
+    if !copies.use_copy(&Object::Rights(found), now) {
         return 0;
     }
     let until = copies.let_kernel_keep(entry, longest, now);

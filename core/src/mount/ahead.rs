@@ -1,0 +1,132 @@
+//! # Questions that a program is about to ask
+//!
+//! A program asks one question at a time, and waits for each answer. Two patterns show what it will ask next:
+//!
+//! * **It looks up neighbours** (`git status`, `make`, `find -size`). After a few names of one page of a directory had
+//!   to be fetched, the mount lists that page.
+//! * **It walks a tree** (`ls -R`, `du`, `rsync`). When it lists a directory that another listing has just shown, the
+//!   mount lists the directories beside and below that one.
+//!
+//! The inputs are the questions that copies could not answer, and the node's answers. The outputs are ordinary
+//! listings, which bring ordinary copies. So a wrong guess costs time, and never gives a wrong answer.
+//!
+//! Invariants:
+//! * at most [`UNDER_WAY_MAX`] guesses are unanswered;
+//! * one question of a program causes at most [`DIRECTORIES_AHEAD`] guesses.
+
+use super::call::CallId;
+use crate::limits::LISTING_MAX;
+use crate::meta::ops::ReadDir;
+use crate::meta::{Answer, Fact, Query, Record, Value};
+use crate::session::Reply;
+use crate::types::{Cookie, Ino, Kind};
+use std::collections::VecDeque;
+
+/// The call of the questions that are asked ahead. No such call runs.
+pub(super) const NOBODY: CallId = CallId(u64::MAX);
+const UNDER_WAY_MAX: usize = 32;
+const DIRECTORIES_AHEAD: usize = 64;
+/// The entries that are listed ahead of each directory.
+const ENTRIES_AHEAD: u32 = 256;
+/// The most directories that are remembered for a walk.
+const SHOWN_MAX: usize = 2_048;
+/// The number of different names of a page after which the page is listed, and the pages for which names are counted.
+const NEIGHBOURS: usize = 4;
+const PAGES_MAX: usize = 32;
+/// A pattern ends after this time. So a person who types `ls` twice starts no walk.
+const PATTERN_US: u64 = 1_000_000;
+
+#[derive(Default)]
+pub(super) struct Ahead {
+    /// The directories that listings have shown. The most likely one to be listed next is the last.
+    shown: VecDeque<Shown>,
+    /// The time of the last listing.
+    listed: u64,
+    /// The number of directories that may still be listed for the walk.
+    credit: usize,
+    pages: VecDeque<Page>,
+    /// The page that is to be listed now.
+    due: Option<ReadDir>,
+    under_way: usize,
+}
+
+struct Shown {
+    parent: Ino,
+    dir: Ino,
+}
+
+/// A part of a directory, and the names in it that were looked up at the node.
+struct Page {
+    listing: ReadDir,
+    since: u64,
+    names: Vec<Cookie>,
+}
+
+impl Ahead {
+    /// Notes that a program's question goes to the node.
+    pub(super) fn missed(&mut self, query: &Query, now: u64) {
+        let Query::ReadDir(ReadDir { ino, after: Cookie(0), .. }) = query else { return };
+        if now > self.listed + PATTERN_US {
+            self.shown.clear();
+            self.credit = 0;
+        }
+        let at = self.shown.iter().rposition(|shown| shown.dir == *ino);
+        if let Some(Shown { parent, .. }) = at.and_then(|at| self.shown.remove(at)) {
+            self.shown.make_contiguous().sort_by_key(|shown| shown.parent == parent);
+            self.credit = DIRECTORIES_AHEAD;
+        }
+    }
+
+    /// Notes an answer of the node. An answer without copies starts no guesses, because these would bring none either.
+    pub(super) fn answered(&mut self, call: CallId, query: &Query, reply: &Reply, facts: &[Fact], now: u64) {
+        self.under_way -= usize::from(call == NOBODY);
+        let name = facts.iter().find_map(|fact| match &fact.record {
+            Record::Value(_, Some(Value::Entry(entry))) => Some(entry.cookie),
+            _ => None,
+        });
+        match (query, reply, name) {
+            (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, now),
+            (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, .. }), Some(_)) => {
+                let below = entries.iter().rev().filter(|entry| entry.kind == Kind::Directory);
+                self.shown.extend(below.map(|entry| Shown { parent: list.ino, dir: entry.ino }));
+                self.shown.drain(..self.shown.len().saturating_sub(SHOWN_MAX));
+                self.listed = now;
+            }
+            _ => {}
+        }
+    }
+
+    fn looked_up(&mut self, dir: Ino, name: Cookie, now: u64) {
+        // Listings go from high cookies to low ones.
+        let after = Cookie((name.0 + 1).next_multiple_of(LISTING_MAX as u64));
+        let listing = ReadDir { ino: dir, after, max: LISTING_MAX as u32, attrs: true };
+        self.pages.retain(|page| now <= page.since + PATTERN_US);
+        match self.pages.iter_mut().find(|page| page.listing == listing) {
+            Some(page) if page.names.len() == NEIGHBOURS || page.names.contains(&name) => {}
+            Some(page) => {
+                page.names.push(name);
+                self.due = (page.names.len() == NEIGHBOURS).then_some(listing);
+            }
+            None => {
+                self.pages.push_front(Page { listing, since: now, names: vec![name] });
+                self.pages.truncate(PAGES_MAX);
+            }
+        }
+    }
+
+    /// Returns the next question to ask ahead. `is_kept` says whether the cache has room for its answer.
+    pub(super) fn next(&mut self, is_kept: impl FnOnce(&Query) -> bool) -> Option<Query> {
+        if self.under_way >= UNDER_WAY_MAX {
+            return None;
+        }
+        let listing = self.due.take().or_else(|| self.next_directory());
+        listing.map(Query::ReadDir).filter(is_kept).inspect(|_| self.under_way += 1)
+    }
+
+    fn next_directory(&mut self) -> Option<ReadDir> {
+        let credit = self.credit.checked_sub(1)?;
+        let ino = self.shown.pop_back()?.dir;
+        self.credit = credit;
+        Some(ReadDir { ino, after: Cookie(0), max: ENTRIES_AHEAD, attrs: true })
+    }
+}

@@ -1,0 +1,137 @@
+//! Programs that look at many files, and the round trips that they wait for.
+
+use super::copies::name;
+use super::*;
+use crate::meta::ops::{Lookup, LookupName, Mkdir, ReadDir};
+use crate::meta::testing::World;
+use crate::meta::{Memory, Recording, Step, Txn};
+use crate::types::Cookie;
+
+/// A mount whose node answers from a real tree, and gives out all copies.
+struct Reader {
+    script: Script,
+    store: Memory,
+    round_trips: usize,
+    questions: usize,
+}
+
+impl Reader {
+    /// Makes a tree with so many directories in each directory of each level. They are named by their numbers.
+    fn new(levels: &[usize]) -> Reader {
+        let mut store = World::new().store;
+        let mut level = vec![Ino::ROOT];
+        for count in levels {
+            let names = level.iter().flat_map(|dir| (0..*count).map(|number| (*dir, name(&number.to_string()))));
+            let make = |(dir, name)| {
+                let mut txn = Txn::new(&store, Stamp::default());
+                let Ok(Answer::Attr(made)) = Mkdir { dir, name, mode: 0o755 }.run(&mut txn, &Cred::ROOT) else {
+                    panic!()
+                };
+                let changes = txn.into_changes();
+                store.apply(changes);
+                made.ino
+            };
+            level = names.map(make).collect();
+        }
+        Reader { script: Script::connected(), store, round_trips: 0, questions: 0 }
+    }
+
+    /// Asks a question. If the program has to wait, the node answers everything that was sent so far.
+    fn ask(&mut self, query: impl Into<Query>) -> Answer {
+        self.script.wait(500);
+        self.script.says(ToMount::Lease { sent: self.script.now, lasts: 600_000, date: TODAY });
+        self.script.call(Call::Ask(query.into()));
+        loop {
+            let response = self.script.out.extract_if(.., |output| matches!(output, Output::Respond { .. })).next();
+            match response {
+                Some(Output::Respond { outcome: Ok(Done::Answer(answer)), .. }) => return answer,
+                Some(other) => panic!("{other:?}"),
+                None => self.round_trip(),
+            }
+        }
+    }
+
+    fn round_trip(&mut self) {
+        self.round_trips += 1;
+        for message in self.script.told() {
+            let ToNode::Ask { id, query, keep, .. } = message else { continue };
+            let recording = Recording::new(&self.store);
+            let reply = Reply::Done(query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap());
+            let facts = if keep { recording.facts(&query) } else { Vec::new() };
+            self.questions += 1;
+            self.script.says(ToMount::Answer { id, reply, facts });
+        }
+    }
+
+    fn look_up(&mut self, number: usize) {
+        self.ask(Lookup { dir: Ino::ROOT, name: LookupName::Name(name(&number.to_string())) });
+    }
+
+    fn list(&mut self, ino: Ino) -> Vec<Ino> {
+        let listing = self.ask(ReadDir { ino, after: Cookie(0), max: 192, attrs: true });
+        let Answer::Listing { entries, end: true } = listing else { panic!("{listing:?}") };
+        entries.iter().map(|entry| entry.ino).collect()
+    }
+
+    fn walk(&mut self, dir: Ino) -> usize {
+        1 + self.list(dir).into_iter().map(|below| self.walk(below)).sum::<usize>()
+    }
+}
+
+#[test]
+fn a_walk_waits_for_few_of_its_directories() {
+    let mut reader = Reader::new(&[10, 10, 5]);
+    assert_eq!(reader.walk(Ino::ROOT), 611);
+    assert!(reader.round_trips < 61 && reader.questions < 700, "{}, {}", reader.round_trips, reader.questions);
+}
+
+#[test]
+fn a_person_who_lists_one_directory_after_another_starts_no_walk() {
+    let mut reader = Reader::new(&[10, 10]);
+    let mut dir = Ino::ROOT;
+    while let Some(below) = reader.list(dir).pop() {
+        reader.script.wait(1_500_000);
+        dir = below;
+    }
+    assert_eq!(reader.questions, 3);
+}
+
+#[test]
+fn a_walk_that_stops_has_little_asked_in_vain() {
+    let mut reader = Reader::new(&[30, 30]);
+    let below = reader.list(Ino::ROOT);
+    reader.list(below[0]);
+    (0..10).for_each(|_| reader.round_trip());
+    assert_eq!(reader.questions, 2 + 64);
+}
+
+#[test]
+fn names_that_are_looked_up_in_a_row_come_by_the_page() {
+    let mut reader = Reader::new(&[3_000]);
+    (0..1_500).chain((1_500..3_000).rev()).for_each(|number| reader.look_up(number));
+    assert_eq!(reader.round_trips, 3 * 5);
+}
+
+#[test]
+fn a_directory_larger_than_the_cache_comes_by_the_page_and_names_in_use_stay() {
+    let mut reader = Reader::new(&[20_000]);
+    reader.script.mount.set_caching(Caching { bytes: 8 << 20, listings: true });
+    for number in 0..20_000 {
+        reader.look_up(number);
+        assert!(reader.script.mount.stats().copies < 25_000);
+        if number % 1_000 == 0 {
+            let before = reader.round_trips;
+            reader.look_up(0);
+            assert_eq!(reader.round_trips, before, "after {number}");
+        }
+    }
+    assert!(reader.round_trips <= 20 * 6, "{}", reader.round_trips);
+}
+
+#[test]
+fn the_listings_of_a_command_bring_no_copies() {
+    let mut reader = Reader::new(&[5, 5]);
+    reader.script.mount.set_caching(Caching { listings: false, ..Caching::default() });
+    assert_eq!(reader.walk(Ino::ROOT), reader.questions);
+    assert_eq!(reader.script.mount.stats().copies, 0);
+}
