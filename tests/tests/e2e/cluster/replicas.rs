@@ -29,8 +29,8 @@ fn b6_the_primary_is_the_writers_node_and_the_replicas_go_to_those_with_room() {
     let Some(small) = SmallDisk::new(330) else { return };
     let cluster = Cluster::start_in(&[folder("node"), small.path().join("node"), folder("node"), folder("node")]);
     eventually_ok(SOON, || {
-        let nodes = cluster.status(3).nodes;
-        nodes.iter().all(|node| node.disk_total > 0).then_some(()).ok_or("node 3 knows the room of all")
+        let nodes = cluster.status(cluster.leader()).nodes;
+        nodes.iter().all(|node| node.disk_total > 0).then_some(()).ok_or("the leader knows the room of all")
     });
     let (_, holders) = put_film(&cluster, 3);
     assert!(holders[0] == 3 && !holders.contains(&2), "{holders:?}");
