@@ -90,7 +90,9 @@ fn expanded(words: &[Pattern], expand: impl Fn(Side, &Pattern) -> Vec<OsString>)
         }
     };
     let word = |at: usize| side(at).map_or_else(|| vec![texts[at].clone()], |side| expand(side, &words[at]));
-    (0..words.len()).flat_map(word).collect()
+    // The last match of a single pattern is no target.
+    let target = (matches!(command, Some("put" | "get")) && paths.len() == 1).then(|| OsString::from("."));
+    (0..words.len()).flat_map(word).chain(target).collect()
 }
 
 /// Returns the command on a line, or `None` if the line is empty or asked for help.
