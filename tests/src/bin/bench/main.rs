@@ -112,7 +112,9 @@ fn one_round(sets: &[Set], sizes: Sizes, round: usize, columns: &mut [Column]) -
     let made: Vec<Made> =
         sets.iter().enumerate().map(|(i, set)| Made::new(set, &name(i))).collect::<io::Result<_>>()?;
     for workload in WORKLOADS {
-        for (made, column) in made.iter().zip(columns.iter_mut()) {
+        // Each round begins with another name, because the later ones meet the background work of the earlier ones.
+        for at in (0..sets.len()).map(|turn| (turn + round) % sets.len()) {
+            let (made, column) = (&made[at], &mut columns[at]);
             let result = (workload.run)(&made.place, sizes);
             let result =
                 result.map_err(|e| io::Error::new(e.kind(), format!("{} on {}: {e}", workload.name, column.name)))?;

@@ -58,6 +58,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     counts("create", |p, s| each(s.n, |i| put(&p.dir.join(format!("f{i}")), 1024, false))),
     counts("create+fsync", |p, s| each(s.n / 4, |i| put(&p.dir.join(format!("s{i}")), 1024, true))),
     counts("stat", |p, s| each(s.n, |i| stat(&p.dir, i))),
+    counts("stat, again", |p, s| each(s.n, |i| stat(&p.dir, i))),
     counts("read", |p, s| each(s.n, |i| get(&p.dir.join(format!("f{i}")), 1024))),
     counts("list", |p, _| each(20, |_| list(&p.dir))),
     counts("stat, other mount", |p, s| elsewhere(p, s.n, stat)),
@@ -74,7 +75,11 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     moves("seqread, other mount", seqread_elsewhere),
     counts("randread 4K", randread),
     counts("randwrite 4K+fdatasync", randwrite),
+    counts("16 writers, one file", |p, s| writers(p, s, |_| "shared".into())),
+    counts("16 writers, 16 files", |p, s| writers(p, s, |me| format!("own{me}"))),
     counts("tree (like tar x)", tree),
+    counts("ls -lR, other mount", |p, _| walk(p.either())),
+    counts("ls -lR, again", |p, _| walk(p.either())),
 ];
 
 /// The measurements of one run of a workload.
@@ -258,6 +263,44 @@ fn randwrite(p: &Place, s: Sizes) -> io::Result<Option<Measured>> {
         file.write_all_at(&page, places.next_below((SIZE / PAGE) as u64) * PAGE as u64)?;
         file.sync_data()
     })
+}
+
+/// Sixteen programs write and sync pages at random, each in the file with this name.
+fn writers(p: &Place, s: Sizes, name: fn(u64) -> String) -> io::Result<Option<Measured>> {
+    const WRITERS: u64 = 16;
+    const PAGES: u64 = 4_096;
+    let writer = |me: u64| {
+        let file = OpenOptions::new().write(true).create(true).truncate(false).open(p.dir.join(name(me)))?;
+        file.set_len(PAGES * PAGE as u64)?;
+        let mut places = Places(me + 1);
+        each(s.n.div_ceil(WRITERS as usize), |_| {
+            file.write_all_at(&[b'y'; PAGE], places.next_below(PAGES) * PAGE as u64)?;
+            file.sync_data()
+        })
+    };
+    let start = Instant::now();
+    let all = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..WRITERS).map(|me| scope.spawn(move || writer(me))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("a writer ends")).collect::<io::Result<Vec<_>>>()
+    })?;
+    let each: Vec<Duration> = all.into_iter().flatten().flat_map(|measured| measured.each).collect();
+    Ok(Some(Measured { took: start.elapsed(), operations: each.len(), each, ..Measured::default() }))
+}
+
+/// Lists the tree and looks at each entry. Each entry counts as one operation.
+fn walk(dir: &Path) -> io::Result<Option<Measured>> {
+    let (mut dirs, mut operations) = (vec![dir.join("tree")], 0);
+    let measured = bulk(0, || {
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(dir)? {
+                let entry = entry?;
+                operations += 1;
+                dirs.extend(entry.metadata()?.is_dir().then(|| entry.path()));
+            }
+        }
+        Ok(())
+    })?;
+    Ok(Some(Measured { operations, ..measured }))
 }
 
 /// Makes directories with files of different sizes, each with its mode and its time set, as unpacking an archive does.
