@@ -9,7 +9,7 @@ use baton_tests::harness::{
 };
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{File, OpenOptions};
+use std::fs::{File, FileType, OpenOptions};
 use std::io::{Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -254,10 +254,8 @@ struct Programs {
 impl Programs {
     fn change(&mut self, side: &Path, number: usize) {
         let dice = &mut self.dice;
-        let paths: Vec<PathBuf> = listed_paths(side);
-        let folders: Vec<&PathBuf> = paths.iter().filter(|path| path.is_dir()).collect();
-        let any = paths[dice.below(paths.len())].clone();
-        let name = folders[dice.below(folders.len())].join(["a", "b", "c", "d", "e"][dice.below(5)]);
+        let any = somewhere_below(side, dice, |_| true);
+        let name = somewhere_below(side, dice, FileType::is_dir).join(["a", "b", "c", "d", "e"][dice.below(5)]);
         match dice.below(10) {
             0..5 => {
                 let (text, mut old) = (format!("{number} of {}", side.display()), String::new());
@@ -309,6 +307,17 @@ fn write_over(path: &Path, text: &str, old: &mut String) -> std::io::Result<()> 
     file.set_len(0)?;
     std::io::Seek::rewind(&mut file)?;
     file.write_all(text.as_bytes())
+}
+
+/// Goes down from a folder at random, by entries of some kinds. To choose among all paths would take a walk of the
+/// whole tree for each change, which is thousands of questions while its folders change.
+fn somewhere_below(folder: &Path, dice: &mut Dice, is_wanted: fn(&FileType) -> bool) -> PathBuf {
+    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries: Vec<_> = entries.filter(|entry| entry.file_type().is_ok_and(|kind| is_wanted(&kind))).collect();
+    match entries.get(dice.below(entries.len() + 1)) {
+        Some(entry) => somewhere_below(&entry.path(), dice, is_wanted),
+        None => folder.to_owned(),
+    }
 }
 
 fn listed_paths(folder: &Path) -> Vec<PathBuf> {
