@@ -6,7 +6,7 @@
 //! released.
 
 use crate::clock;
-use crate::fuse::{Caller, Forgetting, Kept, Kernel, OnDone, Who, groups_of, is_signalled};
+use crate::fuse::{Caller, Forgetting, Kept, Kernel, OnDone, Root, Who, groups_of, is_signalled};
 use crate::link::{Link, OnParts, OnPlaced};
 use crate::metrics::{Counting, Metrics};
 use crate::poison::unpoisoned;
@@ -114,8 +114,8 @@ impl Client {
 
     /// Starts to send the mount's kernel notices about objects that others are going to change. Called once, as soon as
     /// there is a mount.
-    fn set_kernel(self: &Arc<Self>, device: OwnedFd, expires_names: bool) -> std::io::Result<()> {
-        let _already = self.kernel.set(Kernel::start(device, expires_names, Arc::downgrade(self))?);
+    fn set_kernel(self: &Arc<Self>, device: OwnedFd, root: Root, expires_names: bool) -> std::io::Result<()> {
+        let _already = self.kernel.set(Kernel::start(device, root, expires_names, Arc::downgrade(self))?);
         Ok(())
     }
 
@@ -426,8 +426,8 @@ impl Caller for Calls {
         self.0.begin(who, call, done);
     }
 
-    fn mounted(&self, device: OwnedFd, expires_names: bool) -> std::io::Result<()> {
-        self.0.set_kernel(device, expires_names)
+    fn mounted(&self, device: OwnedFd, root: Root, expires_names: bool) -> std::io::Result<()> {
+        self.0.set_kernel(device, root, expires_names)
     }
 }
 

@@ -1,10 +1,11 @@
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, cannot};
 use crate::failure::Failure;
 use crate::metrics::{self, Page};
 use crate::say::complain;
 use crate::{background, guard, names, signals};
 use baton_core::mount::Patience;
-use baton_fs_mount::fuse::{self, MountOptions};
+use baton_fs_mount::fuse::{self, MountOptions, Root, Source};
+use baton_fs_mount::tree::{Tree, TreePath};
 use baton_fs_mount::{Calls, Client, ClientOptions, GrpcLink, GrpcOptions};
 use clap::Args;
 use std::ffi::OsString;
@@ -28,9 +29,10 @@ const PATIENCE: Duration = Duration::from_secs(15);
 /// address, the mount takes $BATON_CLUSTER, this machine's node, or the cluster that answers on the local network. The
 /// command prints `ready` when programs can use the tree. `umount DIR`, Ctrl-C or SIGTERM ends it.
 #[derive(Args)]
-#[command(override_usage = "baton mount [OPTIONS] [ADDR[,ADDR...]] <DIR>")]
+#[command(override_usage = "baton mount [OPTIONS] [ADDR[,ADDR...][:/FOLDER]] <DIR>")]
 pub(crate) struct Mount {
-    /// Nodes of the cluster: HOST:PORT[,HOST:PORT...]; may be left out
+    /// Nodes of the cluster: HOST[:PORT][,HOST[:PORT]...], and after them :/FOLDER to mount only that folder; may be
+    /// left out
     #[arg(value_name = "ADDR[,ADDR...]")]
     one: OsString,
     /// An empty directory
@@ -59,14 +61,16 @@ impl Mount {
         if self.background && !background::is_child() {
             return background::start();
         }
-        let addresses = match named {
-            Some(addresses) => addresses,
-            None => Cluster::default().addresses(&[mountpoint.as_os_str()], PATIENCE)?,
+        let source = match named {
+            Some(source) => source,
+            None => Cluster::default().addresses(&[mountpoint.as_os_str()], PATIENCE)?.join(","),
         };
+        let Source { addresses, folder } = Source::parse(&source);
+        let addresses = names::addresses(&addresses)?;
         // From here on no signal ends this process while the kernel has a mount of it.
         let (tell, told) = channel();
         signals::watch(tell.clone(), false)?;
-        let options = MountOptions { source: addresses.join(","), ..options };
+        let options = MountOptions { source, ..options };
         let mountpoint = fuse::prepare(Path::new(&mountpoint), &options)?;
         if background::is_child() {
             background::detach()?;
@@ -79,6 +83,7 @@ impl Mount {
             // The kernel gets the mount only after a node has answered. Until then no program can hang on it, and
             // nothing has to be cleaned up.
             wait_for_node(&client, &addresses, &told)?;
+            let options = MountOptions { root: root(&client, &folder)?, ..options };
             let calls = Arc::new(Calls(client.clone()));
             let mounted = Arc::new(fuse::mount(calls, &mountpoint, &options, fuse_threads())?);
             guard::start(&mountpoint)?;
@@ -92,15 +97,27 @@ impl Mount {
     }
 }
 
-/// Returns the cluster's addresses, if they are named, and the directory.
-fn sorted(one: OsString, other: Option<OsString>) -> Result<(Option<Vec<String>>, OsString), Failure> {
-    match other {
-        Some(other) => names::cluster_and(one, other).map(|(addresses, at)| (Some(addresses), at)),
-        None if names::addresses(&one.to_string_lossy()).is_ok() => {
-            Err(Failure::Usage("no directory was named: baton mount ADDR DIR".into()))
-        }
+/// Returns the source, if one is named, and the directory. The two may be typed in either order.
+fn sorted(one: OsString, other: Option<OsString>) -> Result<(Option<String>, OsString), Failure> {
+    let text = |word: &OsString| word.to_string_lossy().into_owned();
+    let is_source = |word| text(word).contains(':') && names::addresses(&Source::parse(&text(word)).addresses).is_ok();
+    match &other {
+        Some(other) if is_source(other) && !is_source(&one) => Ok((Some(text(other)), one)),
+        Some(other) => Ok((Some(text(&one)), other.clone())),
+        None if is_source(&one) => Err(Failure::Usage("no directory was named: baton mount ADDR DIR".into())),
         None => Ok((None, one)),
     }
+}
+
+/// Finds the folder that is to be mounted.
+fn root(client: &Arc<Client>, folder: &str) -> Result<Root, Failure> {
+    // With a slash at its end, a path means only a directory.
+    let path = TreePath::parse(format!("{folder}/").as_bytes());
+    let path = path.map_err(|bad| Failure::Usage(format!("{folder}: {bad}")))?;
+    if path.parts().is_empty() {
+        return Ok(Root::default());
+    }
+    Ok(Root(Tree::new(client.clone()).look(&path).map_err(cannot("mount", &path))?.ino))
 }
 
 fn wait_for_node(client: &Client, addresses: &[String], signalled: &Receiver<bool>) -> Result<(), Failure> {

@@ -4,12 +4,12 @@
 use super::answer::{self, Refuse};
 use super::calls::{ask, change, create, is_mapped, lookup_name, rename, symlink_target, write};
 use super::convert::{
-    Opening, fallocate_how, file_name, ino, lock_type, mknod_kind, opening, permissions, seek_for, set_time, xattr_how,
+    Opening, fallocate_how, file_name, lock_type, mknod_kind, opening, permissions, seek_for, set_time, xattr_how,
     xattr_name,
 };
 use super::lock_kind::lock_kind;
 use super::room::Room;
-use super::{Caller, Kept, Who, features, listing};
+use super::{Caller, Kept, Root, Who, features, listing};
 use baton_core::limits::COPY_MAX;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
@@ -30,13 +30,14 @@ use std::time::SystemTime;
 /// A file system for fuser that passes all calls to a [`Caller`].
 pub struct Adapter<C: Caller> {
     caller: Arc<C>,
+    root: Root,
     expires_names: Arc<AtomicBool>,
     room: Arc<Room>,
 }
 
 impl<C: Caller> Adapter<C> {
-    pub fn new(caller: Arc<C>) -> Self {
-        Adapter { caller, expires_names: Arc::default(), room: Arc::default() }
+    pub fn new(caller: Arc<C>, root: Root) -> Self {
+        Adapter { caller, root, expires_names: Arc::default(), room: Arc::default() }
     }
 
     /// Returns a flag that says whether the kernel can revalidate a cached name without dropping it first (Linux 6.2).
@@ -116,14 +117,18 @@ impl<C: Caller> Filesystem for Adapter<C> {
         match lookup_name(name) {
             Err(errno) => reply.refuse(errno),
             Ok(name) => {
-                let call = ask(Lookup { dir: ino(parent), name });
-                self.caller.call(Who::KERNEL, call, Box::new(move |result, kept| answer::found(reply, result, kept)));
+                let root = self.root;
+                let done = move |result, kept| match root.instead_of(&result) {
+                    Some(other) => answer::found(reply, other, Kept::default()),
+                    None => answer::found(reply, result, kept),
+                };
+                self.caller.call(Who::KERNEL, ask(root.lookup(parent, name)), Box::new(done));
             }
         }
     }
 
     fn getattr(&self, request: &Request, number: INodeNo, _fh: Option<FileHandle>, reply: ReplyAttr) {
-        self.carry_kept(request, ask(GetAttr { ino: ino(number) }), reply, answer::shown);
+        self.carry_kept(request, ask(GetAttr { ino: self.root.ino(number) }), reply, answer::shown);
     }
 
     fn setattr(
@@ -145,7 +150,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         reply: ReplyAttr,
     ) {
         let op = SetAttr {
-            ino: ino(number),
+            ino: self.root.ino(number),
             mode: mode.map(permissions),
             uid,
             gid,
@@ -158,7 +163,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn readlink(&self, request: &Request, number: INodeNo, reply: ReplyData) {
-        self.carry(request, Ok(ask(ReadLink { ino: ino(number) })), reply, answer::target);
+        self.carry(request, Ok(ask(ReadLink { ino: self.root.ino(number) })), reply, answer::target);
     }
 
     fn mknod(
@@ -173,30 +178,30 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         let call = file_name(name).and_then(|name| {
             let (kind, mode) = (mknod_kind(mode)?, permissions(mode & !umask));
-            Ok(change(Mknod { dir: ino(parent), name, kind, mode, rdev }))
+            Ok(change(Mknod { dir: self.root.ino(parent), name, kind, mode, rdev }))
         });
         self.carry(request, call, reply, answer::entry);
     }
 
     fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
         let mode = permissions(mode & !umask);
-        let call = file_name(name).map(|name| change(Mkdir { dir: ino(parent), name, mode }));
+        let call = file_name(name).map(|name| change(Mkdir { dir: self.root.ino(parent), name, mode }));
         self.carry(request, call, reply, answer::entry);
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let call = file_name(name).map(|name| change(Unlink { dir: ino(parent), name }));
+        let call = file_name(name).map(|name| change(Unlink { dir: self.root.ino(parent), name }));
         self.carry(request, call, reply, answer::empty);
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let call = file_name(name).map(|name| change(Rmdir { dir: ino(parent), name }));
+        let call = file_name(name).map(|name| change(Rmdir { dir: self.root.ino(parent), name }));
         self.carry(request, call, reply, answer::empty);
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
         let call = file_name(name)
-            .and_then(|name| Ok(change(Symlink { dir: ino(parent), name, target: symlink_target(target)? })));
+            .and_then(|name| Ok(change(Symlink { dir: self.root.ino(parent), name, target: symlink_target(target)? })));
         self.carry(request, call, reply, answer::entry);
     }
 
@@ -210,18 +215,19 @@ impl<C: Caller> Filesystem for Adapter<C> {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        let call = rename(ino(parent), name, ino(new_parent), new_name, flags.bits());
+        let call = rename(self.root.ino(parent), name, self.root.ino(new_parent), new_name, flags.bits());
         self.carry(request, call, reply, answer::empty);
     }
 
     fn link(&self, request: &Request, number: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let call = file_name(name).map(|name| change(Link { ino: ino(number), dir: ino(parent), name }));
+        let call =
+            file_name(name).map(|name| change(Link { ino: self.root.ino(number), dir: self.root.ino(parent), name }));
         self.carry(request, call, reply, answer::entry);
     }
 
     fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
         let Opening { read, write, exec } = opening(flags.0);
-        let call = Call::Open { ino: ino(number), read, write, exec };
+        let call = Call::Open { ino: self.root.ino(number), read, write, exec };
         self.carry_kept(request, call, reply, answer::opened);
     }
 
@@ -235,7 +241,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         flags: i32,
         reply: ReplyCreate,
     ) {
-        match create(ino(parent), name, permissions(mode & !umask), flags) {
+        match create(self.root.ino(parent), name, permissions(mode & !umask), flags) {
             Err(errno) => reply.refuse(errno),
             Ok(call) => self.carry_kept(request, call, reply, |reply, result, _kept| answer::created(reply, result)),
         }
@@ -254,7 +260,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         // Only a read that bypasses the page cache names a lock owner. All others fill the page cache, however the file
         // was opened.
-        let call = Call::Read { ino: ino(number), offset, len, pages: lock_owner.is_none() };
+        let call = Call::Read { ino: self.root.ino(number), offset, len, pages: lock_owner.is_none() };
         self.carry(request, Ok(call), reply, answer::data);
     }
 
@@ -272,14 +278,20 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         let bytes = if is_mapped(write_flags) { 0 } else { data.len() };
         self.carry_in_room(request, bytes, reply, answer::written, || {
-            Ok(write(who(request), ino(number), offset, data, flags, write_flags))
+            Ok(write(who(request), self.root.ino(number), offset, data, flags, write_flags))
         });
     }
 
     /// Releases the process's `fcntl` locks on the file, as every close does. A close has nothing else to wait for,
     /// because writes were complete when they were answered.
     fn flush(&self, request: &Request, number: INodeNo, _fh: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
-        let call = Call::Unlock { ino: ino(number), owner: owner.0, kind: LockKind::Process, start: 0, end: u64::MAX };
+        let call = Call::Unlock {
+            ino: self.root.ino(number),
+            owner: owner.0,
+            kind: LockKind::Process,
+            start: 0,
+            end: u64::MAX,
+        };
         self.carry(request, Ok(call), reply, answer::empty);
     }
 
@@ -295,8 +307,13 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _pid: u32,
         reply: ReplyLock,
     ) {
-        let call =
-            lock_type(typ).map(|exclusive| Call::GetLock { ino: ino(number), owner: owner.0, start, end, exclusive });
+        let call = lock_type(typ).map(|exclusive| Call::GetLock {
+            ino: self.root.ino(number),
+            owner: owner.0,
+            start,
+            end,
+            exclusive,
+        });
         self.carry(request, call, reply, answer::locked_by);
     }
 
@@ -313,7 +330,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         sleep: bool,
         reply: ReplyEmpty,
     ) {
-        let (ino, handle, owner, kind) = (ino(number), Handle(fh.0), owner.0, lock_kind(request.pid()));
+        let (ino, handle, owner, kind) = (self.root.ino(number), Handle(fh.0), owner.0, lock_kind(request.pid()));
         let call = lock_type(typ).map(|exclusive| match exclusive {
             Some(exclusive) => Call::Lock { ino, handle, owner, kind, pid, start, end, exclusive, wait: sleep },
             None => Call::Unlock { ino, owner, kind, start, end },
@@ -322,7 +339,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn fsync(&self, request: &Request, number: INodeNo, _fh: FileHandle, _datasync: bool, reply: ReplyEmpty) {
-        self.carry(request, Ok(Call::Sync { ino: ino(number) }), reply, answer::empty);
+        self.carry(request, Ok(Call::Sync { ino: self.root.ino(number) }), reply, answer::empty);
     }
 
     /// Closes an open file. This also releases its locks, whether or not the kernel asks for that.
@@ -340,16 +357,16 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn opendir(&self, request: &Request, number: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        let call = Call::Open { ino: ino(number), read: true, write: false, exec: false };
+        let call = Call::Open { ino: self.root.ino(number), read: true, write: false, exec: false };
         self.carry(request, Ok(call), reply, answer::opened_dir);
     }
 
     fn readdir(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: u64, reply: ReplyDirectory) {
-        listing::fill(self.caller.clone(), who(request), ino(number), offset, reply);
+        listing::fill(self.caller.clone(), who(request), self.root.ino(number), offset, reply);
     }
 
     fn readdirplus(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        listing::fill(self.caller.clone(), who(request), ino(number), offset, reply);
+        listing::fill(self.caller.clone(), who(request), self.root.ino(number), offset, reply);
     }
 
     fn releasedir(&self, request: &Request, _number: INodeNo, fh: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
@@ -357,7 +374,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn fsyncdir(&self, request: &Request, number: INodeNo, _fh: FileHandle, _datasync: bool, reply: ReplyEmpty) {
-        self.carry(request, Ok(Call::Sync { ino: ino(number) }), reply, answer::empty);
+        self.carry(request, Ok(Call::Sync { ino: self.root.ino(number) }), reply, answer::empty);
     }
 
     fn statfs(&self, request: &Request, _number: INodeNo, reply: ReplyStatfs) {
@@ -376,7 +393,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         self.carry_in_room(request, value.len(), reply, answer::empty, || {
             let (name, how) = (xattr_name(name)?, xattr_how(flags)?);
-            Ok(change(SetXattr { ino: ino(number), name, value: Bytes::copy_from_slice(value), how }))
+            Ok(change(SetXattr { ino: self.root.ino(number), name, value: Bytes::copy_from_slice(value), how }))
         });
     }
 
@@ -384,17 +401,17 @@ impl<C: Caller> Filesystem for Adapter<C> {
         // `ls -l` asks for the ACL of each file. ACLs are not supported, so the answer needs no call.
         let call = match xattr_name(name) {
             Ok(name) if name.is_in("system.") => Err(Errno::EOPNOTSUPP),
-            name => name.map(|name| ask(GetXattr { ino: ino(number), name })),
+            name => name.map(|name| ask(GetXattr { ino: self.root.ino(number), name })),
         };
         self.carry(request, call, reply, answer::xattr(room));
     }
 
     fn listxattr(&self, request: &Request, number: INodeNo, room: u32, reply: ReplyXattr) {
-        self.carry(request, Ok(ask(ListXattr { ino: ino(number) })), reply, answer::xattr(room));
+        self.carry(request, Ok(ask(ListXattr { ino: self.root.ino(number) })), reply, answer::xattr(room));
     }
 
     fn removexattr(&self, request: &Request, number: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let call = xattr_name(name).map(|name| change(RemoveXattr { ino: ino(number), name }));
+        let call = xattr_name(name).map(|name| change(RemoveXattr { ino: self.root.ino(number), name }));
         self.carry(request, call, reply, answer::empty);
     }
 
@@ -409,14 +426,15 @@ impl<C: Caller> Filesystem for Adapter<C> {
         reply: ReplyEmpty,
     ) {
         let call = fallocate_how(mode)
-            .map(|(how, keep_size)| change(Fallocate { ino: ino(number), offset, len, how, keep_size }));
+            .map(|(how, keep_size)| change(Fallocate { ino: self.root.ino(number), offset, len, how, keep_size }));
         self.carry(request, call, reply, answer::empty);
     }
 
     fn lseek(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
         // Before the start there is neither data nor a hole.
         let offset = u64::try_from(offset).map_err(|_| Errno::ENXIO);
-        let call = offset.and_then(|offset| Ok(ask(Seek { ino: ino(number), offset, what: seek_for(whence)? })));
+        let call =
+            offset.and_then(|offset| Ok(ask(Seek { ino: self.root.ino(number), offset, what: seek_for(whence)? })));
         self.carry(request, call, reply, answer::offset);
     }
 
@@ -435,7 +453,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         // A short copy is a valid answer: the program asks again for the rest.
         let len = len.min(COPY_MAX);
-        let call = change(CopyRange { from: ino(from), from_offset, to: ino(to), to_offset, len });
+        let call = change(CopyRange { from: self.root.ino(from), from_offset, to: self.root.ino(to), to_offset, len });
         self.carry(request, Ok(call), reply, answer::copied);
     }
 }

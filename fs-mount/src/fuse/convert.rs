@@ -1,7 +1,7 @@
 //! Translates the kernel's types into Baton's, and back.
 
 use baton_core::meta::ops::{FallocateHow, RenameHow, SeekFor, SetTime, XattrHow};
-use baton_core::types::{Attr, Errno, Ino, Kind, Name, Stamp, XattrName};
+use baton_core::types::{Attr, Errno, Kind, Name, Stamp, XattrName};
 use fuser::{FileAttr, FileType, Generation, INodeNo, TimeOrNow};
 use rustix::fs::{FallocateFlags, OFlags, RenameFlags, XattrFlags};
 use std::ffi::OsStr;
@@ -35,10 +35,6 @@ pub(super) fn lock_type(typ: i32) -> Result<Option<bool>, Errno> {
         UNLOCKED => Ok(None),
         _ => Err(Errno::EINVAL),
     }
-}
-
-pub(super) fn ino(number: INodeNo) -> Ino {
-    Ino(number.0)
 }
 
 pub(super) fn file_name(name: &OsStr) -> Result<Name, Errno> {

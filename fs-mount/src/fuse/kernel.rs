@@ -11,9 +11,11 @@
 //! Linux before 6.2 cannot do that. Such a kernel gets no notice about these names, and uses them until their time runs
 //! out.
 
+use super::root::Root;
 use crate::poison::unpoisoned;
 use baton_core::mount::{Forget, Pages, Part};
 use baton_core::types::{Ino, Name};
+use fuser::INodeNo;
 use rustix::io::Errno;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -73,8 +75,8 @@ struct Thread {
 impl Kernel {
     /// Starts the threads. `expires_names` says whether this kernel can revalidate a cached name without dropping it
     /// first.
-    pub fn start(device: OwnedFd, expires_names: bool, mount: impl Forgetting) -> io::Result<Kernel> {
-        let (device, mount) = (Arc::new(Device(device)), Arc::new(mount));
+    pub fn start(device: OwnedFd, root: Root, expires_names: bool, mount: impl Forgetting) -> io::Result<Kernel> {
+        let (device, mount) = (Arc::new(Device { file: device, root }), Arc::new(mount));
         let start = |name: &str| {
             let (tell, told) = channel();
             let (device, mount) = (device.clone(), mount.clone());
@@ -91,7 +93,7 @@ impl Kernel {
     /// first.
     pub fn forget_at_once(&self, ino: Ino) {
         // This fails only if the mount is gone.
-        let _gone = self.device.tell(&inode_notice(ino, -1, 0));
+        let _gone = self.device.tell(&inode_notice(self.device.root.number(ino), -1, 0));
     }
 
     pub fn forget(&self, what: Forget) {
@@ -121,10 +123,12 @@ impl Kernel {
 fn forget_all(device: &Device, told: &Receiver<Forget>, mount: &impl Forgetting) {
     while let Ok(mut what) = told.recv() {
         let did = match &mut what {
-            Forget::Name(dir, name) | Forget::Location(dir, name) => device.tell(&entry_notice(*dir, name, 0)),
-            Forget::UsedName(dir, name) => device.tell(&entry_notice(*dir, name, EXPIRE_ONLY)),
+            Forget::Name(dir, name) | Forget::Location(dir, name) => {
+                device.tell(&entry_notice(device.root.number(*dir), name, 0))
+            }
+            Forget::UsedName(dir, name) => device.tell(&entry_notice(device.root.number(*dir), name, EXPIRE_ONLY)),
             // A negative offset means the attributes alone.
-            Forget::Attr(ino) => device.tell(&inode_notice(*ino, -1, 0)),
+            Forget::Attr(ino) => device.tell(&inode_notice(device.root.number(*ino), -1, 0)),
             Forget::Pages { ino, parts, .. } => device.tell_pages(*ino, parts, mount),
         };
         match did {
@@ -136,11 +140,14 @@ fn forget_all(device: &Device, told: &Receiver<Forget>, mount: &impl Forgetting)
 }
 
 /// The mount's device. fuser can send notices, too, but does not tell whether the kernel knew the object.
-struct Device(OwnedFd);
+struct Device {
+    file: OwnedFd,
+    root: Root,
+}
 
 impl Device {
     fn tell(&self, notice: &[u8]) -> Result<Did, Errno> {
-        match rustix::io::write(&self.0, notice) {
+        match rustix::io::write(&self.file, notice) {
             Ok(_) => Ok(Did::Forget),
             Err(Errno::NOENT) => Ok(Did::NotKnow),
             Err(error) => Err(error),
@@ -160,7 +167,7 @@ impl Device {
                 parts.push((step, to));
             }
             for part in now {
-                if self.tell(&pages_notice(ino, part))? == Did::NotKnow {
+                if self.tell(&pages_notice(self.root.number(ino), part))? == Did::NotKnow {
                     parts.clear();
                     return Ok(Did::NotKnow);
                 }
@@ -170,20 +177,20 @@ impl Device {
     }
 }
 
-fn pages_notice(ino: Ino, (from, to): Part) -> Vec<u8> {
+fn pages_notice(ino: INodeNo, (from, to): Part) -> Vec<u8> {
     let offset = i64::try_from(from).unwrap_or(i64::MAX);
     // A length of 0 means up to the end.
     inode_notice(ino, offset, i64::try_from(to).map_or(0, |to| to - offset))
 }
 
 /// FUSE_NOTIFY_INVAL_INODE, as in the kernel's `fuse.h`.
-fn inode_notice(ino: Ino, offset: i64, len: i64) -> Vec<u8> {
+fn inode_notice(ino: INodeNo, offset: i64, len: i64) -> Vec<u8> {
     const INVAL_INODE: u32 = 2;
     notice(INVAL_INODE, &[ino.0.to_ne_bytes(), offset.to_ne_bytes(), len.to_ne_bytes()].concat())
 }
 
 /// FUSE_NOTIFY_INVAL_ENTRY.
-fn entry_notice(dir: Ino, name: &Name, flags: u32) -> Vec<u8> {
+fn entry_notice(dir: INodeNo, name: &Name, flags: u32) -> Vec<u8> {
     const INVAL_ENTRY: u32 = 3;
     let name = name.as_bytes();
     let mut body = dir.0.to_ne_bytes().to_vec();

@@ -38,6 +38,8 @@ mod mounted;
 mod mountinfo;
 mod options;
 mod room;
+mod root;
+mod source;
 mod who;
 
 pub use abort::Connection;
@@ -47,6 +49,8 @@ pub use kernel::{Forgetting, Kept, Kernel};
 pub use mounted::{Mounted, mount, prepare};
 pub use mountinfo::{MountPoint, MountedFile, mount_points, mounted_file};
 pub use options::MountOptions;
+pub use root::Root;
+pub use source::Source;
 pub use who::{Who, groups_of, is_signalled, status_field};
 
 use baton_core::mount::{Call, Done};
@@ -62,7 +66,7 @@ pub trait Caller: Send + Sync + 'static {
 
     /// Takes the device for notices to the kernel, before the first call. `expires_names` says whether this kernel can
     /// revalidate a cached name without dropping it first.
-    fn mounted(&self, _device: OwnedFd, _expires_names: bool) -> std::io::Result<()> {
+    fn mounted(&self, _device: OwnedFd, _root: Root, _expires_names: bool) -> std::io::Result<()> {
         Ok(())
     }
 }

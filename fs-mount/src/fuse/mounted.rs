@@ -54,13 +54,13 @@ pub fn mount<C: Caller>(
 ) -> Result<Mounted, MountError> {
     let path = prepare(mountpoint, options)?;
     let failed = |source| MountError::Mount { path: path.clone(), source };
-    let adapter = Adapter::new(caller.clone());
+    let adapter = Adapter::new(caller.clone(), options.root);
     let expires_names = adapter.expires_names();
     let room = adapter.room();
     let session = Session::new(adapter, &path, &options.config(threads)).map_err(failed)?;
     room.watch(session.as_fd().try_clone_to_owned().map_err(failed)?);
     let device = session.as_fd().try_clone_to_owned().map_err(failed)?;
-    caller.mounted(device, expires_names.load(Ordering::Relaxed)).map_err(failed)?;
+    caller.mounted(device, options.root, expires_names.load(Ordering::Relaxed)).map_err(failed)?;
     read_further_ahead(&path);
     let end = Arc::new(End::default());
     let told = end.clone();

@@ -1,5 +1,6 @@
 //! The mounts of this computer, as the kernel lists them.
 
+use super::source::Source;
 use rustix::io::Errno;
 use std::ffi::OsString;
 use std::io;
@@ -72,7 +73,14 @@ pub struct MountPoint {
 pub fn mount_points() -> Vec<MountPoint> {
     let text = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
     let ours = mounts(&text).filter(|mount| mount.is_ours());
-    ours.map(|Mount { at, root, source, .. }| MountPoint { at: at.into(), root, source }).collect()
+    let point = |mount: Mount| {
+        let Source { addresses, folder } = Source::parse(&mount.source);
+        // A bind mount shows a folder below the one that the source names.
+        let mut root = OsString::from(folder.trim_end_matches('/'));
+        root.push(mount.root);
+        MountPoint { at: mount.at.into(), root, source: addresses }
+    };
+    ours.map(point).collect()
 }
 
 /// Returns the file at a path, or `None` if the file is on another file system.
@@ -81,7 +89,7 @@ pub fn mounted_file(path: &Path) -> io::Result<Option<MountedFile>> {
     let device = format!("{}:{}", rustix::fs::major(found.dev()), rustix::fs::minor(found.dev()));
     let text = std::fs::read("/proc/self/mountinfo")?;
     let mount = mounts(&text).find(|mount| mount.device == device && mount.is_ours());
-    Ok(mount.map(|mount| MountedFile { ino: found.ino(), source: mount.source }))
+    Ok(mount.map(|mount| MountedFile { ino: found.ino(), source: Source::parse(&mount.source).addresses }))
 }
 
 /// Undoes the kernel's octal escapes: `\040` is a space.

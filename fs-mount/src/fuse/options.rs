@@ -1,12 +1,15 @@
 use super::helper::is_root;
+use super::root::Root;
 use fuser::{Config, MountOption, SessionACL};
 
 /// The options of a mount. The defaults suit a mount by hand.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MountOptions {
-    /// The name of the file system in `df` and `/proc/mounts`: the addresses of its cluster. An empty name becomes
+    /// The name of the file system in `df` and `/proc/mounts`: a [`Source`](super::Source). An empty name becomes
     /// `baton`.
     pub source: String,
+    /// The folder that appears at the mount point.
+    pub root: Root,
     /// Let users other than the mounting one access the mount. Root's mounts are always open to everyone. For other
     /// users, /etc/fuse.conf must say `user_allow_other`.
     pub allow_other: bool,

@@ -2,6 +2,7 @@
 
 mod commands;
 mod compute;
+mod mounting;
 mod sync;
 mod terminal;
 mod watch;
