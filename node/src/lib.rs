@@ -10,17 +10,19 @@
 //!
 //!   start       puts a node's parts together, in the right order
 //!   slices      file data: stored, replicated and repaired without passing through the machine
+//!   activity    rates and waits, for `baton top`
 //!   storage     the files on the disk
 //!   config      a node's place in the cluster, as its operator gives it
 //!   discovery   nodes find each other on the local network
 //! ```
 //!
-//! Each folder uses only the folders before it: `storage`, `events`, `disk`, `peers`, `slices`, `run`, `handle`,
-//! `service`, `start`.
+//! Each folder uses only the folders before it: `storage`, `events`, `disk`, `peers`, `slices`, `run`, `activity`,
+//! `handle`, `service`, `start`.
 //!
 //! Each node has one thread with a single-threaded runtime: on small machines, waking another core takes half of every
 //! round trip.
 
+mod activity;
 pub mod config;
 pub mod discovery;
 mod disk;
@@ -35,8 +37,9 @@ mod start;
 pub mod storage;
 mod unpoisoned;
 
+pub use activity::{Meter, Work};
 pub use config::topology::IpList;
-pub use config::{ConfigFile, NodeConfig, Share, own_address, topology};
+pub use config::{ConfigFile, NodeConfig, Share, Unplanned, own_address, topology};
 pub use disk::BULK_THREADS;
 pub use events::{NotBroken, NotChanged, NotFrozen, User};
 pub use handle::{JobStream, Jobs, MountConn, NodeHandle};

@@ -12,4 +12,4 @@ pub use placement::{
     Asking, enough_replicas, is_full, is_full_disk, misplaced, replicas_wanted, spare_replica, with_room,
 };
 pub(crate) use placement::{list_replica, missing, wants_replica};
-pub(crate) use room::room_for_all;
+pub use room::room_for_all;

@@ -12,7 +12,7 @@ pub(super) fn for_data(space: Space) -> Space {
 
 /// Returns the amount of data that these disks can store with the wanted number of replicas. If that is nothing,
 /// returns the amount with the smallest permitted number of replicas.
-pub(crate) fn room_for_all(disks: &[Space]) -> Space {
+pub fn room_for_all(disks: &[Space]) -> Space {
     let most =
         |replicas, part: fn(Space) -> u64| most_of(replicas, disks.iter().map(|disk| part(for_data(*disk))).collect());
     let all = |replicas| Space { total: most(replicas, |disk| disk.total), free: most(replicas, |disk| disk.free) };

@@ -12,9 +12,16 @@ use std::path::{Path, PathBuf};
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
-    id: u64,
-    listen: String,
+    #[serde(default)]
+    new: bool,
+    join: Option<Join>,
+    advertise: Option<String>,
+    metrics: Option<String>,
+    id: Option<u64>,
+    listen: Option<String>,
+    #[serde(default = "usual_data")]
     data: PathBuf,
+    #[serde(default)]
     peers: BTreeMap<String, String>,
     #[serde(default)]
     regions: BTreeMap<String, String>,
@@ -26,6 +33,30 @@ struct Fields {
     serve: Vec<Service>,
     #[serde(default)]
     share: Vec<Share>,
+}
+
+fn usual_data() -> PathBuf {
+    "/var/lib/baton".into()
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected true, or addresses as in \"10.0.0.1,10.0.0.2\"")]
+enum Join {
+    Nearby(bool),
+    Through(String),
+}
+
+/// The settings of a node that gets its number from the cluster. Each means the same as the flag of `baton node`.
+pub struct Unplanned {
+    pub new: bool,
+    pub join: Option<Option<String>>,
+    pub data: PathBuf,
+    pub listen: Option<String>,
+    pub advertise: Option<String>,
+    pub regions: Option<String>,
+    pub away_after: Option<u64>,
+    pub no_announce: bool,
+    pub serve: Vec<Service>,
 }
 
 /// The contents of a configuration file. [`Self::shares`] and [`Self::node`] check the values.
@@ -48,6 +79,41 @@ impl ConfigFile {
         self.fields.share.iter().cloned().map(Share::checked).collect()
     }
 
+    /// Returns the address for the metrics and the page, if the file names one.
+    pub fn metrics(&self) -> Option<String> {
+        self.fields.metrics.clone()
+    }
+
+    /// Returns the node's settings, unless the file plans a cluster with `id` and `[peers]`.
+    pub fn unplanned(&self) -> Result<Option<Unplanned>, ConfigError> {
+        let fields = &self.fields;
+        let wrong = |why: &str| Err(ConfigError::Parse { path: self.path.clone(), why: why.into() });
+        let join = match &fields.join {
+            None | Some(Join::Nearby(false)) => None,
+            Some(Join::Nearby(true)) => Some(None),
+            Some(Join::Through(addresses)) => Some(Some(addresses.clone())),
+        };
+        match (fields.new, join.is_some(), fields.id.is_some() || !fields.peers.is_empty()) {
+            (false, false, false) => return wrong("it names no cluster. Add new = true, or join = \"ADDRESS\""),
+            (false, false, true) if fields.advertise.is_none() => return Ok(None),
+            (false, false, true) => return wrong("[peers] has this node's address: leave out advertise"),
+            (true, false, false) | (false, true, false) if fields.tree.is_empty() => {}
+            _ => return wrong("keep only one of these: new; join; id with [peers] and tree"),
+        }
+        let regions = fields.regions.iter().map(|(node, region)| format!("{node}={region}"));
+        Ok(Some(Unplanned {
+            new: fields.new,
+            join,
+            data: fields.data.clone(),
+            listen: fields.listen.clone(),
+            advertise: fields.advertise.clone(),
+            regions: regions.reduce(|all, next| format!("{all},{next}")),
+            away_after: fields.away_after_seconds,
+            no_announce: fields.announce == Some(false),
+            serve: fields.serve.clone(),
+        }))
+    }
+
     /// Returns the node and its place in the cluster.
     pub fn node(self) -> Result<NodeConfig, ConfigError> {
         let ConfigFile { path, fields } = self;
@@ -62,7 +128,9 @@ impl ConfigFile {
         let topology = Topology { edges, regions };
         let away_after = fields.away_after_seconds.map_or(AWAY_AFTER, away_after);
         let (announce, serves) = (fields.announce.unwrap_or(true), fields.serve.into_iter().collect());
-        let (id, listen, data) = (NodeId(fields.id), fields.listen, fields.data);
+        let id = NodeId(fields.id.ok_or_else(|| parse("add id = NUMBER, before [peers]".into()))?);
+        let port = peers.get(&id).and_then(|own| own.rsplit(':').next()).unwrap_or_default();
+        let (listen, data) = (fields.listen.unwrap_or_else(|| format!("0.0.0.0:{port}")), fields.data);
         NodeConfig { id, listen, data, peers, topology, away_after, announce, serves }.checked()
     }
 }
@@ -87,6 +155,21 @@ mod tests {
         let config = read(&(GOOD.replace("id = 2\n", tree) + "[regions]\n1 = \"us\"\n")).unwrap();
         assert_eq!((config.topology.edges.len(), config.topology.regions.len()), (1, 1));
         assert!(config.announce && !read(&GOOD.replace("id = 2\n", "id = 2\nannounce = false\n")).unwrap().announce);
+    }
+
+    #[test]
+    fn one_line_in_the_packages_file_is_enough() {
+        let with = |line: &str| {
+            let text = format!("{}{line}", include_str!("../../../deploy/node.toml"));
+            let file = ConfigFile { path: PathBuf::new(), fields: toml::from_str(&text).unwrap() };
+            file.unplanned().map(|node| node.map(|node| (node.new, node.join))).map_err(|e| e.to_string())
+        };
+        assert_eq!(with("new = true"), Ok(Some((true, None))));
+        assert_eq!(with("join = true"), Ok(Some((false, Some(None)))));
+        assert_eq!(with("join = 'a'"), Ok(Some((false, Some(Some("a".into()))))));
+        assert_eq!(with(GOOD), Ok(None));
+        assert!(with("").unwrap_err().contains("Add new = true"));
+        assert!(with("new = true\njoin = true").unwrap_err().contains("only one"));
     }
 
     #[test]

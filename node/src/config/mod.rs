@@ -11,6 +11,6 @@ pub mod topology;
 pub(crate) use address::is_unspecified;
 pub use address::{check_address, is_loopback};
 pub use error::ConfigError;
-pub use file::ConfigFile;
+pub use file::{ConfigFile, Unplanned};
 pub use node::{AWAY_AFTER, NodeConfig, away_after, check_listed};
 pub use share::Share;

@@ -5,7 +5,7 @@ mod refused;
 
 use crate::storage::{State, StorageError};
 use baton_core::meta::ops::BreakLocks;
-use baton_core::node::{Conn, CopyRow, Input, Status};
+use baton_core::node::{Conn, CopyRow, Input, Kept, Status};
 use baton_core::session::{Reply, ToMount};
 use baton_core::token::Row;
 use baton_core::types::{Ino, MemberChange, NodeId, SessionId};
@@ -33,6 +33,8 @@ pub(crate) enum Event {
         sink: Sink,
     },
     Status(oneshot::Sender<Status>),
+    /// Asks for the commands that wait for a copy.
+    Kept(oneshot::Sender<Vec<Kept>>),
     Copies {
         of: Option<Ino>,
         max: usize,

@@ -3,6 +3,7 @@
 mod conn;
 mod jobs;
 
+use crate::activity::Meter;
 use crate::events::{Event, Events, NotBroken, NotChanged, NotFrozen, Used, User};
 use crate::random::drawn;
 use crate::run::Clock;
@@ -10,7 +11,7 @@ use crate::slices::Slices;
 use baton_core::meta::locks::FileLock;
 use baton_core::meta::ops::BreakLocks;
 use baton_core::meta::{Answer, Key, Query, Value};
-use baton_core::node::{Conn, CopyRow, Status};
+use baton_core::node::{Conn, CopyRow, Kept, Status};
 use baton_core::session::{Reply, ToMount};
 use baton_core::token::Row;
 use baton_core::types::{Cred, Errno, Ino, MemberChange, Members, NodeId, SessionId};
@@ -35,11 +36,14 @@ pub struct NodeHandle {
     /// The number of the next connection.
     conns: Arc<AtomicU64>,
     jobs: Arc<OnceLock<Arc<Jobs>>>,
+    meter: Arc<Meter>,
+    page_link: Arc<OnceLock<String>>,
 }
 
 impl NodeHandle {
     pub(crate) fn new(id: NodeId, events: Events, reader: Reader, clock: Clock, slices: Arc<Slices>) -> NodeHandle {
-        NodeHandle { id, events, reader, clock, slices, conns: Arc::new(AtomicU64::new(1)), jobs: Arc::default() }
+        let (jobs, meter, page_link) = Default::default();
+        NodeHandle { id, events, reader, clock, slices, conns: Arc::new(AtomicU64::new(1)), jobs, meter, page_link }
     }
 
     pub fn id(&self) -> NodeId {
@@ -56,11 +60,36 @@ impl NodeHandle {
         self.jobs.get().map(|jobs| &**jobs)
     }
 
+    pub fn meter(&self) -> &Arc<Meter> {
+        &self.meter
+    }
+
+    /// Sets the link that operators get for this node's page. Only the first call counts.
+    pub fn set_page_link(&self, link: String) {
+        let _already = self.page_link.set(link);
+    }
+
+    pub(crate) fn page_link(&self) -> Option<String> {
+        self.page_link.get().cloned()
+    }
+
+    /// Returns the commands that wait for a mount of this node to give a copy back.
+    pub(crate) async fn kept(&self) -> Option<Vec<Kept>> {
+        let (tell, told) = oneshot::channel();
+        self.tell(Event::Kept(tell));
+        told.await.ok()
+    }
+
     /// Connects a mount. The connection ends when the returned value is dropped.
     pub fn attach(&self, sink: impl Fn(ToMount) + Send + 'static) -> MountConn {
         let conn = Conn(self.conns.fetch_add(1, Ordering::Relaxed));
+        let meter = self.meter.clone();
+        let sink = move |message| {
+            meter.sent(conn, &message);
+            sink(message);
+        };
         self.tell(Event::Attach { conn, sink: Box::new(sink) });
-        MountConn::new(conn, self.events.clone())
+        MountConn::new(conn, self.events.clone(), self.meter.clone())
     }
 
     /// Answers a query at once, if this node is sure to have the latest state.

@@ -125,6 +125,9 @@ impl Runner {
                 Event::Status(tell) => {
                     let _gone = tell.send(self.machine.status());
                 }
+                Event::Kept(tell) => {
+                    let _gone = tell.send(waits::noticeable(&self.machine));
+                }
                 Event::Copies { of, max, tell } => {
                     let _gone = tell.send(self.machine.copies(of, max));
                 }

@@ -13,6 +13,12 @@ const LOOK_AGAIN_US: u64 = 5_000_000;
 /// The most commands that are logged at once: if many wait, they most likely wait for the same thing.
 const TOLD_MAX: usize = 20;
 
+/// Returns the commands that have waited for long enough that a person notices it.
+pub(super) fn noticeable(machine: &NodeMachine) -> Vec<Kept> {
+    const NOTICEABLE_US: u64 = 100_000;
+    machine.kept(NOTICEABLE_US..u64::MAX, TOLD_MAX)
+}
+
 /// Searches for commands that have waited long. The runner calls this once a second.
 #[derive(Default)]
 pub(crate) struct Watch {

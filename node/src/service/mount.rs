@@ -38,10 +38,12 @@ async fn listen(node: NodeHandle, mut incoming: Streaming<v1::ToNode>, outgoing:
         let bytes = baton_proto::size_of(&message);
         match ToNode::try_from(message) {
             // Most queries are answered here, without the machine.
-            Ok(ToNode::Ask { id, cred, query, keep: false }) => match node.ask_now(&cred, &query) {
-                Some(reply) => outgoing.tell(ToMount::Answer { id, reply, facts: Vec::new() }),
-                None => conn.tell_in_turn(ToNode::Ask { id, cred, query, keep: false }, bytes).await,
-            },
+            Ok(ToNode::Ask { id, cred, query, keep: false }) => {
+                match node.ask_now(&cred, &query).inspect(|_| conn.count(&query)) {
+                    Some(reply) => outgoing.tell(ToMount::Answer { id, reply, facts: Vec::new() }),
+                    None => conn.tell_in_turn(ToNode::Ask { id, cred, query, keep: false }, bytes).await,
+                }
+            }
             Ok(message) => conn.tell_in_turn(message, bytes).await,
             Err(bad) => {
                 tracing::warn!("closed the connection of a mount, which sent something wrong: {bad}");

@@ -1,3 +1,4 @@
+use crate::activity::Meter;
 use crate::disk::OwnSlices;
 use crate::slices::Slices;
 use baton_core::mount::{SliceFault, SlicePart};
@@ -15,12 +16,13 @@ pub(crate) struct SlicesService {
     me: NodeId,
     own: Arc<OwnSlices>,
     slices: Arc<Slices>,
+    meter: Arc<Meter>,
     room: Semaphore,
 }
 
 impl SlicesService {
-    pub(crate) fn new(me: NodeId, own: Arc<OwnSlices>, slices: Arc<Slices>) -> SlicesService {
-        SlicesService { me, own, slices, room: Semaphore::new(UNDER_WAY_MAX) }
+    pub(crate) fn new(me: NodeId, own: Arc<OwnSlices>, slices: Arc<Slices>, meter: Arc<Meter>) -> SlicesService {
+        SlicesService { me, own, slices, meter, room: Semaphore::new(UNDER_WAY_MAX) }
     }
 }
 
@@ -45,6 +47,10 @@ impl slices_server::Slices for SlicesService {
             true => None,
             false => Some(self.room.acquire().await.map_err(|_| Status::unavailable("the node stops"))?),
         };
+        // Only a mount names the nodes that have the slice.
+        if !nodes.is_empty() {
+            self.meter.read(len);
+        }
         let got: SliceBytes = self.slices.get(SlicePart { id, at, len, nodes }).await.map_err(failure);
         Ok(Response::new(got.into()))
     }

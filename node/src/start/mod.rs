@@ -17,6 +17,7 @@ mod links;
 mod node;
 mod owner;
 
+use crate::activity;
 use crate::config::NodeConfig;
 use crate::disk::{Disk, OwnSlices, Room, StateSlot};
 use crate::events::{Event, Events};
@@ -127,7 +128,7 @@ async fn run(
     let services = Services {
         mount: MountService { node: node.clone() },
         peers: PeersService { identity: identity.clone(), peers: peers.clone(), events: events.clone(), state },
-        slices: SlicesService::new(id, own.clone(), slices.clone()),
+        slices: SlicesService::new(id, own.clone(), slices.clone(), node.meter().clone()),
         admin: AdminService { node: node.clone(), about },
         changes: ChangesService::new(changes.clone()),
         compute: ComputeService { node: node.clone() },
@@ -135,6 +136,7 @@ async fn run(
     let (stop_serving, stopped) = oneshot::channel();
     tokio::spawn(services.serve(listener, stopped));
 
+    bulk.spawn(activity::tick(node.meter().clone(), reader.clone(), events.clone()));
     repair(Repair::new(id, slices.clone(), own.clone(), reader, events.clone()), &bulk, events.clone());
 
     let _gone = ready.send(node);
@@ -194,12 +196,20 @@ fn machine(
         away_after_us: u64::try_from(config.away_after.as_micros()).unwrap_or(u64::MAX),
         speaks: SPEAKS,
         extents_at_once: EXTENTS_AT_ONCE,
-        founder: Owner { uid: geteuid().as_raw(), gid: getegid().as_raw() },
+        founder: founder(),
     };
     NodeMachine::new(config, found, now).map_err(|unfit| match unfit {
         Unfit::Unspoken(unspoken) => NodeError::Stopped(Stopped::Unspoken(unspoken)),
         Unfit::Damaged(why) => NodeError::State(why),
     })
+}
+
+/// Returns the owner of a new tree's root: the person who runs the node, or root if a system user does. The number of a
+/// system user means somebody else on each machine.
+fn founder() -> Owner {
+    const FIRST_PERSON: u32 = 1000;
+    let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
+    if uid < FIRST_PERSON { Owner::ROOT } else { Owner { uid, gid } }
 }
 
 /// Repairs slices for as long as the node runs. This work spends much time on reading the state and the disk, so it

@@ -26,6 +26,7 @@ mod paths;
 mod recent;
 
 pub use finder::Finder;
+pub use paths::path_of;
 pub use recent::{Applied, Batch, Missed, Recent};
 
 use crate::types::{Ino, Kind, Stamp};

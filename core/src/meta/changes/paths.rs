@@ -5,6 +5,11 @@ use crate::types::{Ino, Kind, Name};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+/// Returns an object's path by its newest name, or `None` if it has none.
+pub fn path_of<S: Store + ?Sized>(state: &S, ino: Ino) -> Result<Option<Path>, Fault> {
+    Paths::default().of(state, ino)
+}
+
 /// A cache of objects' paths. An entry stays until a name on its path changes.
 #[derive(Default)]
 pub(super) struct Paths {

@@ -62,7 +62,7 @@ impl FileLock {
         self.by == other.by && self.kind.meets(other.kind)
     }
 
-    pub(super) fn conflicts(&self, other: &FileLock) -> bool {
+    pub fn conflicts(&self, other: &FileLock) -> bool {
         let apart = self.by == other.by || !self.kind.meets(other.kind);
         !apart && self.overlaps(other) && (self.exclusive || other.exclusive)
     }

@@ -1,3 +1,4 @@
+mod activity;
 mod disks;
 mod hash;
 mod health;
@@ -36,6 +37,18 @@ impl Admin for AdminService {
     async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
         let status = self.node.status().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
         Ok(Response::new(self.about.reply(&self.node, &status)))
+    }
+
+    async fn activity(&self, _: Request<v1::ActivityRequest>) -> Result<Response<v1::ActivityReply>, Status> {
+        let kept = self.node.kept().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
+        let node = self.node.clone();
+        let reply = tokio::task::spawn_blocking(move || activity::reply(&node, kept)).await;
+        reply.map(Response::new).map_err(|e| Status::internal(e.to_string()))
+    }
+
+    async fn page_link(&self, _: Request<v1::PageLinkRequest>) -> Result<Response<v1::PageLinkReply>, Status> {
+        let none = || Status::not_found("this node serves no page: start it without --metrics none");
+        Ok(Response::new(v1::PageLinkReply { link: self.node.page_link().ok_or_else(none)? }))
     }
 
     async fn check(&self, request: Request<v1::CheckRequest>) -> Result<Response<v1::CheckReply>, Status> {
