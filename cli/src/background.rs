@@ -10,6 +10,7 @@
 
 use crate::failure::Failure;
 use crate::say::{complain, say};
+use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
@@ -20,11 +21,11 @@ pub(crate) fn is_child() -> bool {
     std::env::var_os(CHILD).is_some()
 }
 
-/// Runs the same command line in the background. Returns `Ok` when that process is ready.
-pub(crate) fn start() -> Result<(), Failure> {
+/// Runs `baton` with these arguments in the background. Returns its output when that process is ready.
+pub(crate) fn start(words: Vec<OsString>) -> Result<Vec<String>, Failure> {
     let program = std::env::current_exe().map_err(Failure::io("find the program itself"))?;
     let mut child = Command::new(program)
-        .args(std::env::args_os().skip(1))
+        .args(words)
         .env(CHILD, "1")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -35,8 +36,7 @@ pub(crate) fn start() -> Result<(), Failure> {
     for line in child.stdout.take().into_iter().flat_map(|out| BufReader::new(out).lines().map_while(Result::ok)) {
         said.push(line);
         if said.last().is_some_and(|line| line == "ready") {
-            said.iter().for_each(|line| say!("{line}"));
-            return Ok(());
+            return Ok(said);
         }
     }
     let status = child.wait().map_err(Failure::io("wait for the mount in the background"))?;

@@ -21,10 +21,15 @@ mod poison;
 mod say;
 mod sentences;
 mod signals;
+mod systemd;
+mod web;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 use commands::files::{self, Files};
-use commands::{compute, discover, fsck, job, lock, member, mount, node, place, sh, status, sync, token, up, watch};
+use commands::{
+    compute, discover, fsck, job, lock, manual, member, mount, node, page, place, sh, status, sync, token, top, up,
+    watch,
+};
 use failure::{EXIT_CODES, Failure};
 use std::process::ExitCode;
 
@@ -54,6 +59,8 @@ enum Command {
     Mount(mount::Mount),
     Discover(discover::Discover),
     Status(status::Status),
+    Top(top::Top),
+    Page(page::PageCommand),
     Fsck(fsck::Fsck),
     Lock(lock::Lock),
     Member(member::MemberCommand),
@@ -69,10 +76,15 @@ enum Command {
     Sync(sync::SyncCommand),
     Compute(compute::Compute),
     Job(job::Jobs),
+    Completions(manual::Completions),
+    Manual(manual::Manual),
 }
 
 /// Runs the whole program.
 pub fn main() -> ExitCode {
+    if let Some(code) = mount::helper::run_if_called() {
+        return code;
+    }
     let typed = files::as_typed(std::env::args_os().collect());
     let outcome = run(Cli::parse_from(typed).command).and_then(|()| say::all_said());
     match outcome {
@@ -95,6 +107,8 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Mount(mount) => mount.run(),
         Command::Discover(discover) => discover.run(),
         Command::Status(status) => status.run(),
+        Command::Top(top) => top.run(),
+        Command::Page(page) => page.run(),
         Command::Fsck(fsck) => fsck.run(),
         Command::Lock(lock) => lock.run(),
         Command::Member(member) => member.run(),
@@ -108,5 +122,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Sync(sync) => sync.run(),
         Command::Compute(compute) => compute.run(),
         Command::Job(jobs) => jobs.run(),
+        Command::Completions(completions) => completions.run(Cli::command()),
+        Command::Manual(manual) => manual.run(Cli::command()),
     }
 }

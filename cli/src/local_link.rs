@@ -107,7 +107,11 @@ impl Link for LocalLink {
     }
 
     fn ask_now(&self, cred: &Cred, query: &Query) -> Option<Reply> {
-        self.nodes.iter().find_map(|node| node.ask_now(cred, query))
+        let reply = self.nodes.iter().find_map(|node| node.ask_now(cred, query))?;
+        if let Some((_, conn)) = self.lock().as_ref() {
+            conn.count(query);
+        }
+        Some(reply)
     }
 
     fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) {
@@ -118,9 +122,9 @@ impl Link for LocalLink {
     }
 
     fn get(&self, parts: Vec<SlicePart>, done: OnParts) {
-        let Some(slices) = self.node().map(|node| node.slices().clone()) else {
-            return done(Err(SliceFault::Unreachable));
-        };
+        let Some(node) = self.node() else { return done(Err(SliceFault::Unreachable)) };
+        parts.iter().for_each(|part| node.meter().read(part.len));
+        let slices = node.slices().clone();
         // Most often every part is on this node's disk or in its memory. Then no other thread needs to wake up.
         let here = || -> Result<Vec<Bytes>, SliceFault> {
             parts.iter().map(|part| slices.get_here(part).map(Summed::into_data)).collect()

@@ -1,70 +1,15 @@
-//! Metrics for Prometheus over HTTP: a page of text, made anew for each request.
+//! Metrics for Prometheus: a page of text, made anew for each request.
 
-use crate::failure::Failure;
-use crate::say::say;
 use baton_core::mount::Stats;
 use baton_core::node::Status;
 use baton_fs_mount::metrics::{BOUNDS_US, Metrics};
 use baton_node::NodeHandle;
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::Duration;
 
-/// The time for a client to ask, and to take the answer.
+/// The time for a node to report.
 const PATIENCE: Duration = Duration::from_secs(2);
-
-/// Serves the text that `page` makes, on a thread of its own for as long as the process lives, and prints the address.
-/// `place` is that address, or `none` to serve nothing. By default, it is the port `usual` of this machine, or any port
-/// if that one is taken.
-pub(crate) fn serve(
-    place: Option<&str>,
-    usual: u16,
-    page: impl Fn() -> String + Send + 'static,
-) -> Result<(), Failure> {
-    let listener = match place {
-        Some("none") => return Ok(()),
-        Some(place) => TcpListener::bind(place).map_err(Failure::io(format!("serve metrics at {place}")))?,
-        None => TcpListener::bind((Ipv4Addr::LOCALHOST, usual))
-            .or_else(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))
-            .map_err(Failure::io("find a free port for the metrics"))?,
-    };
-    let at = listener.local_addr().map_err(Failure::io("serve metrics"))?;
-    let work = move || {
-        for stream in listener.incoming().flatten() {
-            // A client that hangs up early has what it wanted.
-            let _hung_up = answer(stream, &page);
-        }
-    };
-    std::thread::Builder::new().name("baton-metrics".into()).spawn(work).map_err(Failure::io("serve metrics"))?;
-    say!("metrics at http://{at}/metrics");
-    Ok(())
-}
-
-fn answer(mut stream: TcpStream, page: &impl Fn() -> String) -> std::io::Result<()> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
-    let mut request = [0; 4096];
-    let mut got = 0;
-    while !request[..got].windows(4).any(|end| end == b"\r\n\r\n") && got < request.len() {
-        match stream.read(&mut request[got..])? {
-            0 => break,
-            more => got += more,
-        }
-    }
-    let (status, body) = if request[..got].starts_with(b"GET /metrics ") {
-        ("200 OK", page())
-    } else {
-        ("404 Not Found", "the metrics are at /metrics\n".to_owned())
-    };
-    let length = body.len();
-    let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n"
-    );
-    stream.write_all(head.as_bytes())?;
-    stream.write_all(body.as_bytes())
-}
 
 /// A page in the making. All lines of one metric stand together under one description, whatever node or mount they are
 /// about.
@@ -98,11 +43,16 @@ impl Page {
         self.line(name, "", labels, value);
     }
 
-    pub(crate) fn node(&mut self, status: &Status, slices: (u64, u64), fetched: u64) {
+    pub(crate) fn node(&mut self, status: &Status, node: &NodeHandle) {
+        let (slices, fetched, work) = (node.slice_stats(), node.fetched_bytes(), node.meter().total());
+        let waited = node.meter().longest_wait().as_secs();
+        let unreachable = status.peers.iter().filter(|peer| peer.active == Some(false)).count() as u64;
+        let me = status.peers.iter().find(|peer| peer.node == status.node);
+        let lacks = me.and_then(|me| me.fetching).map_or(0, |fetching| fetching.lacks);
         let id = status.node.to_string();
         let of = [("node", id.as_str())];
         let leads = u64::from(status.leader == Some(status.node));
-        let own = status.peers.iter().find(|peer| peer.node == status.node).and_then(|peer| peer.space);
+        let own = me.and_then(|me| me.space);
         let (copies, tokens) = (&status.copies, &status.tokens);
         for (kind, name, help, value) in [
             ("gauge", "baton_raft_leads", "1 on the node that leads.", leads),
@@ -110,6 +60,13 @@ impl Page {
             ("gauge", "baton_raft_term", "Raft's term.", status.term),
             ("counter", "baton_raft_committed_index", "Last log entry known to be committed.", status.committed),
             ("counter", "baton_raft_applied_index", "Last log entry applied.", status.applied),
+            ("gauge", "baton_nodes_unreachable", "On the leader: nodes that do not answer.", unreachable),
+            ("gauge", "baton_slices_lacking", "Slices that this node still has to fetch.", lacks),
+            ("gauge", "baton_disk_hangs", "1 while a write of the log takes too long.", u64::from(status.disk_hangs)),
+            ("gauge", "baton_lock_wait_seconds", "Age of the oldest request for a file lock.", waited),
+            ("counter", "baton_operations_total", "Commands and queries of this node's mounts.", work.operations),
+            ("counter", "baton_read_bytes_total", "Bytes of slices that its mounts asked for.", work.read),
+            ("counter", "baton_written_bytes_total", "File data that its mounts wrote.", work.written),
             ("gauge", "baton_sessions", "Mounts that have a session.", status.sessions.len() as u64),
             ("gauge", "baton_inodes", "Files, directories and the rest.", status.inodes),
             ("gauge", "baton_allocated_bytes", "What files take, before copies.", status.allocated),
@@ -200,7 +157,7 @@ fn escaped(value: &str) -> String {
 pub(crate) fn of_node(page: &mut Page, node: &NodeHandle, on: &tokio::runtime::Handle) {
     let status = on.block_on(async { tokio::time::timeout(PATIENCE, node.status()).await });
     if let Ok(Some(status)) = status {
-        page.node(&status, node.slice_stats(), node.fetched_bytes());
+        page.node(&status, node);
     }
 }
 

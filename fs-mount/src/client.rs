@@ -176,6 +176,16 @@ impl Client {
         unpoisoned(self.calls.lock())
     }
 
+    /// Returns the age of the oldest call that waits for the cluster, and not for another program's lock.
+    pub fn longest_wait(&self) -> Duration {
+        self.calls()
+            .values()
+            .filter(|call| !call.interruptible)
+            .map(|call| call.began.elapsed())
+            .max()
+            .unwrap_or_default()
+    }
+
     /// Returns everything counted so far.
     pub fn metrics(&self) -> (Metrics, Stats) {
         (self.counting.so_far(), self.lock().stats())

@@ -4,14 +4,17 @@ pub(crate) mod files;
 pub(crate) mod fsck;
 pub(crate) mod job;
 pub(crate) mod lock;
+pub(crate) mod manual;
 pub(crate) mod member;
 pub(crate) mod mount;
 pub(crate) mod node;
+pub(crate) mod page;
 pub(crate) mod place;
 pub(crate) mod sh;
 pub(crate) mod status;
 pub(crate) mod sync;
 pub(crate) mod token;
+pub(crate) mod top;
 pub(crate) mod up;
 pub(crate) mod watch;
 

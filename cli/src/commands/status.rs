@@ -138,7 +138,7 @@ fn role(node: &NodeStatus) -> &'static str {
     }
 }
 
-fn as_json(status: &StatusReply) -> serde_json::Value {
+pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
     let nodes: Vec<_> = status
         .nodes
         .iter()
@@ -255,7 +255,7 @@ fn leaf(node: &NodeStatus) -> String {
 }
 
 /// Returns a number of bytes, for people.
-fn size(bytes: u64) -> String {
+pub(super) fn size(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["KiB", "MiB", "GiB", "TiB", "PiB"];
     if bytes < 1024 {
         return format!("{bytes} B");

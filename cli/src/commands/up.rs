@@ -1,5 +1,5 @@
-use super::bulk_runtime;
 use super::mount::{fuse_threads, take_away};
+use super::{bulk_runtime, page};
 use crate::failure::Failure;
 use crate::local_link::LocalLink;
 use crate::metrics::{self, Page};
@@ -54,7 +54,7 @@ pub(crate) struct Up {
     /// if those are in use]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     port: Option<u16>,
-    /// Serve metrics for Prometheus at HOST:PORT, under /metrics; `none`: nowhere [default: on 127.0.0.1, at the port
+    /// Serve the page and /metrics for Prometheus at HOST:PORT; `none`: nowhere [default: on 127.0.0.1, at the port
     /// after the first node's]
     #[arg(long, value_name = "ADDR")]
     metrics: Option<String>,
@@ -99,7 +99,8 @@ impl Up {
         for node in &cluster {
             say!("node {} listens on {}", node.handle().id(), node.address());
         }
-        metrics::serve(self.metrics.as_deref(), port + 1, page(&handles, &mounts, bulk.handle().clone()))?;
+        let metrics = page(&handles, &mounts, bulk.handle().clone());
+        page::serve(&cluster, bulk.handle(), self.metrics.as_deref(), port + 1, metrics)?;
         say!("ready");
         let outcome = wait(&mounts, &cluster, &tell, &told);
         for mount in &mounts {

@@ -20,11 +20,15 @@ pub struct MountOptions {
     pub suid: bool,
     /// Let programs open device files on the mount.
     pub dev: bool,
+    /// Refuse to run programs that lie on the mount.
+    pub noexec: bool,
 }
 
 impl MountOptions {
     pub(super) fn config(&self, threads: usize) -> Config {
-        use MountOption::{CUSTOM, DefaultPermissions, Dev, FSName, NoAtime, NoDev, NoSuid, RO, RW, Suid};
+        use MountOption::{
+            CUSTOM, DefaultPermissions, Dev, Exec, FSName, NoAtime, NoDev, NoExec, NoSuid, RO, RW, Suid,
+        };
         let mut config = Config::default();
         config.mount_options = vec![
             FSName(self.source_name()),
@@ -38,6 +42,7 @@ impl MountOptions {
             if self.read_only { RO } else { RW },
             if self.suid { Suid } else { NoSuid },
             if self.dev { Dev } else { NoDev },
+            if self.noexec { NoExec } else { Exec },
         ];
         config.acl = if self.allow_other || is_root() { SessionACL::All } else { SessionACL::Owner };
         config.n_threads = Some(threads.max(1));

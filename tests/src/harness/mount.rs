@@ -143,7 +143,7 @@ impl Mount {
 pub(super) fn metrics(said: &str) -> String {
     let at = said.lines().find_map(|line| line.strip_prefix("metrics at http://")?.strip_suffix("/metrics"));
     let mut stream = TcpStream::connect(at.expect("a line that says where the metrics are")).expect("a connection");
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: here\r\n\r\n").expect("a request");
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("a request");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("an answer");
     let (head, page) = answer.split_once("\r\n\r\n").expect("a head and a page");

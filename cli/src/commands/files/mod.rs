@@ -19,7 +19,7 @@ mod progress;
 mod put;
 mod rm;
 mod stat;
-mod users;
+pub(crate) mod users;
 mod r#where;
 
 use crate::cluster::{Cluster, Connected};

@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
-pub(super) struct Users {
+pub(crate) struct Users {
     /// Mounts whose programs have the file open.
     pub(super) open: Vec<UserRow>,
     pub(super) locks: Vec<LockRow>,
@@ -35,6 +35,23 @@ impl Users {
         find(&at.addresses, ino, at.session())
     }
 
+    /// Describes each user in a line.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for user in &self.open {
+            lines.push(format!("open{} on {}", if user.writes { " for writing" } else { "" }, user.client));
+        }
+        for lock in &self.locks {
+            let state = if lock.waiting { "waits for a lock" } else { "has it locked" };
+            let shared = if lock.exclusive { "" } else { ", shared" };
+            lines.push(format!("process {} on {} {state} ({}{shared})", lock.pid, lock.client, lock.kind));
+        }
+        if self.silent > 0 {
+            lines.push(format!("mounts or nodes that did not say whether it is open there: {}", self.silent));
+        }
+        lines
+    }
+
     /// Describes a program that may be changing the file or has it locked, if there is one.
     fn writer(&self) -> Option<String> {
         let writes = |user: &&UserRow| user.writes;
@@ -45,7 +62,8 @@ impl Users {
     }
 }
 
-fn find(addresses: &[String], ino: Ino, me: Option<SessionId>) -> Result<Users, Failure> {
+/// Returns all users except the session `me`.
+pub(crate) fn find(addresses: &[String], ino: Ino, me: Option<SessionId>) -> Result<Users, Failure> {
     runtime()?.block_on(async {
         let mut first = leader(addresses).await?;
         let status = first.status(StatusRequest {}).await.map_err(told)?.into_inner();

@@ -121,15 +121,5 @@ fn print(path: &str, attr: &Attr, lies: &Lies, rule: Option<&(Files, Rule)>, use
     if let Some((files, rule)) = rule {
         say!("  by the rule for {files}: {}", place::on(rule));
     }
-    for user in &users.open {
-        say!("  open{} on {}", if user.writes { " for writing" } else { "" }, user.client);
-    }
-    for lock in &users.locks {
-        let state = if lock.waiting { "waits for a lock" } else { "has it locked" };
-        let shared = if lock.exclusive { "" } else { ", shared" };
-        say!("  process {} on {} {state} ({}{shared})", lock.pid, lock.client, lock.kind);
-    }
-    if users.silent > 0 {
-        say!("  mounts or nodes that did not say whether it is open there: {}", users.silent);
-    }
+    users.lines().iter().for_each(|line| say!("  {line}"));
 }

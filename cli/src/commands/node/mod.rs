@@ -1,15 +1,15 @@
 mod by_itself;
 
-use super::{bulk_runtime, sync};
+use super::{bulk_runtime, page, sync};
 use crate::failure::Failure;
 use crate::metrics::{self, Page};
 use crate::say::say;
-use crate::{jobs, signals};
+use crate::{jobs, signals, systemd};
 use baton_core::node::Topology;
 use baton_core::types::{NodeId, Service, Services};
 use baton_node::config::{AWAY_AFTER, away_after, check_listed};
 use baton_node::discovery::announce;
-use baton_node::{ConfigFile, IpList, Links, NodeConfig, Share, topology};
+use baton_node::{ConfigFile, IpList, Links, NodeConfig, Share, Unplanned, topology};
 use clap::Args;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -34,7 +34,7 @@ use std::time::Duration;
 #[derive(Args)]
 #[command(
     verbatim_doc_comment,
-    after_help = "The configuration file is TOML:\n\n    id = 1\n    listen = \"0.0.0.0:7400\"\n    data = \"/var/lib/baton\"\n\n    [peers]\n    1 = \"10.0.0.1:7400\"\n    2 = \"10.0.0.2:7400\"\n    3 = \"10.0.0.3:7400\"\n\nWhere the nodes are in several regions, it also says which is where; and instead of the tree that follows from that, edges can be given (before the tables):\n\n    tree = [[1, 2], [1, 3]]\n\n    [regions]\n    1 = \"us-west\"\n    2 = \"us-west\"\n    3 = \"ireland\"\n\nA node that is to keep files and to compute nothing says so before the tables, as with --serve:\n\n    serve = [\"files\"]\n\nThe same as plain files: --iplist has lines of NODE ADDRESS PORT [REGION], --tree lines of NODE and its neighbours."
+    after_help = "The configuration file is TOML. One line is enough: new = true, join = true or join = \"10.0.0.1\". For a planned cluster:\n\n    id = 1\n    listen = \"0.0.0.0:7400\"\n    data = \"/var/lib/baton\"\n\n    [peers]\n    1 = \"10.0.0.1:7400\"\n    2 = \"10.0.0.2:7400\"\n    3 = \"10.0.0.3:7400\"\n\nWhere the nodes are in several regions, it also says which is where; and instead of the tree that follows from that, edges can be given (before the tables):\n\n    tree = [[1, 2], [1, 3]]\n\n    [regions]\n    1 = \"us-west\"\n    2 = \"us-west\"\n    3 = \"ireland\"\n\nA node that is to keep files and to compute nothing says so before the tables, as with --serve:\n\n    serve = [\"files\"]\n\nThe same as plain files: --iplist has lines of NODE ADDRESS PORT [REGION], --tree lines of NODE and its neighbours."
 )]
 pub(crate) struct Node {
     /// Begin a new cluster, of this node alone
@@ -85,7 +85,7 @@ pub(crate) struct Node {
     /// Read all of that from a TOML file instead
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "listen", "data", "peers", "regions", "iplist", "tree", "away_after"])]
     config: Option<PathBuf>,
-    /// Serve metrics for Prometheus at HOST:PORT, under /metrics; `none`: nowhere [default: on 127.0.0.1, at the port
+    /// Serve the page and /metrics for Prometheus at HOST:PORT; `none`: nowhere [default: on 127.0.0.1, at the port
     /// after the node's own, 7401 for 7400]
     #[arg(long, value_name = "ADDR")]
     metrics: Option<String>,
@@ -99,9 +99,13 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(mut self) -> Result<(), Failure> {
         let file = self.config.as_deref().map(ConfigFile::read).transpose()?;
-        let (place, moved, shares) = (self.metrics.clone(), self.moved, self.shares(file.as_ref())?);
+        if let Some(settings) = file.as_ref().map(ConfigFile::unplanned).transpose()?.flatten() {
+            self = self.with(settings);
+        }
+        let place = self.metrics.clone().or_else(|| file.as_ref()?.metrics());
+        let (moved, shares) = (self.moved, self.shares(file.as_ref())?);
         let (config, listener) = if self.is_planned() {
             let config = self.config(file)?;
             let listener = baton_node::listen(&config.listen)?;
@@ -125,9 +129,11 @@ impl Node {
             metrics::of_node(&mut page, &handle, &on);
             page.text()
         };
-        metrics::serve(place.as_deref(), port_for_metrics(node.address().port(), &config), page)?;
+        let port = port_for_metrics(node.address().port(), &config);
+        page::serve(std::slice::from_ref(&node), bulk.handle(), place.as_deref(), port, page)?;
         let (tell, told) = channel();
         signals::watch(tell, ())?;
+        systemd::ready();
         loop {
             match told.recv_timeout(Duration::from_millis(200)) {
                 Ok(()) => {
@@ -139,6 +145,14 @@ impl Node {
                 Err(_) => return Ok(node.join()?),
             }
         }
+    }
+
+    /// Returns the command line that means the same as this one with its configuration file.
+    fn with(self, file: Unplanned) -> Node {
+        let Unplanned { new, join, data, listen, advertise, regions, away_after, no_announce, serve } = file;
+        let (data, no_announce) = (Some(data), no_announce || self.no_announce);
+        let serve = if self.serve.is_empty() { serve } else { self.serve };
+        Node { config: None, new, join, data, listen, advertise, regions, away_after, no_announce, serve, ..self }
     }
 
     /// Returns the node's shares, from the command line and the configuration file.

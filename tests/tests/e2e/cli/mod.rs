@@ -3,6 +3,7 @@
 mod commands;
 mod compute;
 mod mounting;
+mod overview;
 mod sync;
 mod terminal;
 mod watch;

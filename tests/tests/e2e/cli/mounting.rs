@@ -1,6 +1,6 @@
-//! Sub-folders as the roots of mounts.
+//! Sub-folders as the roots of mounts, and the helper of mount(8). `deploy/check/install` tries fstab and systemd.
 
-use baton_tests::harness::{Cluster, Mount, folder, sh, try_sh, with_baton};
+use baton_tests::harness::{Cluster, Mount, baton, folder, sh, try_sh, with_baton};
 
 #[test]
 fn a_sub_folder_is_mounted_and_its_caches_are_never_old() {
@@ -25,4 +25,28 @@ fn a_sub_folder_is_mounted_and_its_caches_are_never_old() {
         let refused = try_sh(&folder("mnt"), &format!("{baton}baton mount $BATON_CLUSTER:{wrong} ."));
         assert!(refused.code == Some(1) && refused.err.contains(&format!("cannot mount {wrong}")), "{refused:?}");
     }
+}
+
+#[test]
+fn the_helper_takes_the_arguments_of_mount_and_ends_with_its_codes() {
+    let (cluster, here) = (Cluster::start(), folder("helper"));
+    std::os::unix::fs::symlink(baton().get_program(), here.join("mount.baton")).unwrap();
+    let run = |line: &str| try_sh(&here, &format!("{}{line}", with_baton(cluster.address(1))));
+    sh(&here, "mkdir at; touch at/covered");
+    for (arguments, code) in [
+        ("", 1),
+        ("$BATON_CLUSTER:/ at -o colour", 1),
+        ("$BATON_CLUSTER:/ at -sf -o colour", 0),
+        ("$BATON_CLUSTER:/none at", 32),
+        ("127.0.0.1:1:/ at -o wait=1", 32),
+        ("$BATON_CLUSTER:/ at -n -o rw,noexec,_netdev,nofail,x-systemd.automount,log=log -t fuse.baton", 0),
+        ("$BATON_CLUSTER:/ at", 32),
+    ] {
+        let outcome = run(&format!("./mount.baton {arguments}"));
+        assert_eq!((outcome.code, &*outcome.out), (Some(code), ""), "{arguments}: {}", outcome.err);
+    }
+    let options = sh(&here, "findmnt -no OPTIONS \"$PWD/at\"; umount at; test -e log");
+    assert!(options.contains("noexec"), "{options}");
+    let line = run("baton mount --fstab a,b '/mnt/x y' -o ro").out.replace(",x-systemd.automount", "");
+    assert_eq!(line, "a,b:/ /mnt/x\\040y baton _netdev,nofail,ro 0 0\n");
 }

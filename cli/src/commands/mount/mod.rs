@@ -1,17 +1,20 @@
+pub(crate) mod helper;
+mod options;
+
 use crate::cluster::{Cluster, cannot};
 use crate::failure::Failure;
-use crate::metrics::{self, Page};
-use crate::say::complain;
-use crate::{background, guard, names, signals};
-use baton_core::mount::Patience;
+use crate::metrics::Page;
+use crate::say::{complain, say};
+use crate::{background, guard, names, signals, systemd, web};
 use baton_fs_mount::fuse::{self, MountOptions, Root, Source};
 use baton_fs_mount::tree::{Tree, TreePath};
 use baton_fs_mount::{Calls, Client, ClientOptions, GrpcLink, GrpcOptions};
 use clap::Args;
+use options::Options;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 /// Returns the number of threads that take the kernel's requests. Each request wakes the thread that slept longest, so
@@ -20,8 +23,9 @@ pub(crate) fn fuse_threads() -> usize {
     std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 4))
 }
 const CACHE_BYTES: u64 = 128 << 20;
-/// The time for a first answer. After that, the mount is given up.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// During a shutdown, a call that has waited for this long makes all calls fail. Its program could not even be killed
+/// otherwise, and systemd would wait for minutes.
+const STUCK: Duration = Duration::from_secs(10);
 
 /// Mount the cluster's tree at a directory
 ///
@@ -40,13 +44,16 @@ pub(crate) struct Mount {
     other: Option<OsString>,
     /// Mount options, separated by commas: allow_other, nonempty, ro, suid, dev; timeout=SECONDS (30) and hard or soft:
     /// after this time without an answer, a soft mount gives its programs ETIMEDOUT; a hard one (the default) logs that
-    /// and waits on
+    /// and waits on; wait=SECONDS (15) for the first answer; noexec
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<String>,
     /// Return when the mount is ready, and leave it running. The mount logs to the system's log (`journalctl -t baton`)
     #[arg(long)]
     background: bool,
-    /// Log to this file instead
+    /// Print the line for /etc/fstab, and mount nothing
+    #[arg(long, conflicts_with_all = ["background", "log", "metrics"])]
+    fstab: bool,
+    /// Log to this file
     #[arg(long, value_name = "FILE")]
     pub(crate) log: Option<PathBuf>,
     /// Serve metrics for Prometheus at HOST:PORT, under /metrics
@@ -56,25 +63,28 @@ pub(crate) struct Mount {
 
 impl Mount {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let (options, patience) = parse_options(&self.options)?;
+        let Options { mount: options, patience, wait } = Options::parse(&self.options)?;
         let (named, mountpoint) = sorted(self.one, self.other)?;
         if self.background && !background::is_child() {
-            return background::start();
+            background::start(std::env::args_os().skip(1).collect())?.iter().for_each(|line| say!("{line}"));
+            return Ok(());
         }
         let source = match named {
             Some(source) => source,
-            None => Cluster::default().addresses(&[mountpoint.as_os_str()], PATIENCE)?.join(","),
+            None => Cluster::default().addresses(&[mountpoint.as_os_str()], wait)?.join(","),
         };
         let Source { addresses, folder } = Source::parse(&source);
         let addresses = names::addresses(&addresses)?;
+        if self.fstab {
+            let dir = std::path::absolute(&mountpoint).map_err(Failure::io("find the mount point"))?;
+            say!("{}", helper::fstab_line(&source, &dir, &self.options));
+            return Ok(());
+        }
         // From here on no signal ends this process while the kernel has a mount of it.
         let (tell, told) = channel();
         signals::watch(tell.clone(), false)?;
         let options = MountOptions { source, ..options };
         let mountpoint = fuse::prepare(Path::new(&mountpoint), &options)?;
-        if background::is_child() {
-            background::detach()?;
-        }
         let client = Client::new(ClientOptions { client: names::client(&mountpoint), patience });
         let grpc = GrpcOptions { addresses: addresses.clone(), cache_bytes: CACHE_BYTES };
         let link = GrpcLink::start(&client, grpc).map_err(Failure::io("start the connection's thread"))?;
@@ -82,10 +92,15 @@ impl Mount {
             serve_metrics(&self.metrics, &client, &mountpoint)?;
             // The kernel gets the mount only after a node has answered. Until then no program can hang on it, and
             // nothing has to be cleaned up.
-            wait_for_node(&client, &addresses, &told)?;
+            wait_for_node(&client, &addresses, wait, &told)?;
             let options = MountOptions { root: root(&client, &folder)?, ..options };
             let calls = Arc::new(Calls(client.clone()));
             let mounted = Arc::new(fuse::mount(calls, &mountpoint, &options, fuse_threads())?);
+            // Only the automounter's process group may look at its mount point without waiting for the mount. So this
+            // process stays in that group until now.
+            if background::is_child() {
+                background::detach()?;
+            }
             guard::start(&mountpoint)?;
             background::ready()?;
             serve(&mounted, &client, &tell, &told)
@@ -120,15 +135,20 @@ fn root(client: &Arc<Client>, folder: &str) -> Result<Root, Failure> {
     Ok(Root(Tree::new(client.clone()).look(&path).map_err(cannot("mount", &path))?.ino))
 }
 
-fn wait_for_node(client: &Client, addresses: &[String], signalled: &Receiver<bool>) -> Result<(), Failure> {
+fn wait_for_node(
+    client: &Client,
+    addresses: &[String],
+    wait: Duration,
+    signalled: &Receiver<bool>,
+) -> Result<(), Failure> {
     const LOOK_EVERY: Duration = Duration::from_millis(20);
     let began = Instant::now();
     while !client.wait_ready(LOOK_EVERY) {
         if signalled.try_recv().is_ok() {
             return Err(Failure::Failed("interrupted before a node answered; nothing was mounted".into()));
         }
-        if began.elapsed() >= PATIENCE {
-            let why = format!("nothing answered at {} for {} s", addresses.join(", "), PATIENCE.as_secs());
+        if began.elapsed() >= wait {
+            let why = format!("nothing answered at {} for {} s", addresses.join(", "), wait.as_secs());
             return Err(Failure::Unreachable(why));
         }
     }
@@ -143,7 +163,7 @@ fn serve_metrics(place: &str, client: &Arc<Client>, mountpoint: &Path) -> Result
         page.mount(&at, &metrics, &stats);
         page.text()
     };
-    metrics::serve(Some(place), 0, page)
+    web::serve(Some(place), 0, page, |_| None).map(drop)
 }
 
 /// Waits until the mount is gone, because somebody unmounted it or because of a signal.
@@ -158,9 +178,16 @@ fn serve(
         let _ended = watched.join();
         let _gone = tell.send(true);
     });
-    match told.recv() {
-        Ok(false) => take_away(mounted, client),
-        _ => Ok(()),
+    loop {
+        match told.recv_timeout(Duration::from_secs(2)) {
+            Ok(false) => return take_away(mounted, client),
+            Ok(true) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            Err(RecvTimeoutError::Timeout) if client.longest_wait() > STUCK && systemd::is_stopping() => {
+                complain!("the machine shuts down, and the cluster does not answer: programs get errors from now on");
+                client.give_up();
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+        }
     }
 }
 
@@ -173,32 +200,4 @@ pub(crate) fn take_away(mounted: &fuse::Mounted, client: &Client) -> Result<(), 
         mounted.detach()?;
     }
     Ok(())
-}
-
-/// Parses the options after `-o`: those of the mount itself, and how long its programs wait.
-fn parse_options(options: &[String]) -> Result<(MountOptions, Patience), Failure> {
-    let (mut parsed, mut patience) = (MountOptions::default(), Patience::default());
-    for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
-        match option.split_once('=').unwrap_or((option, "")) {
-            ("allow_other", "") => parsed.allow_other = true,
-            ("nonempty", "") => parsed.nonempty = true,
-            ("ro", "") => parsed.read_only = true,
-            ("rw", "") => parsed.read_only = false,
-            ("suid", "") => parsed.suid = true,
-            ("nosuid", "") => parsed.suid = false,
-            ("dev", "") => parsed.dev = true,
-            ("nodev", "") => parsed.dev = false,
-            ("hard", "") => patience.soft = false,
-            ("soft", "") => patience.soft = true,
-            ("timeout", seconds) => match seconds.parse() {
-                Ok(seconds @ 1..=86_400u64) => patience.lasts = seconds * 1_000_000,
-                _ => return Err(Failure::Usage(format!("-o {option}: expected timeout=SECONDS, 1 to 86400"))),
-            },
-            _ => {
-                let known = "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, timeout=SECONDS, hard, soft";
-                return Err(Failure::Usage(format!("-o {option}: no such option; there are {known}")));
-            }
-        }
-    }
-    Ok((parsed, patience))
 }

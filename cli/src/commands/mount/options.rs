@@ -1,0 +1,73 @@
+//! The options after `-o`, and in the fourth field of fstab.
+
+use crate::failure::Failure;
+use baton_core::mount::Patience;
+use baton_fs_mount::fuse::MountOptions;
+use std::time::Duration;
+
+/// Options that are meant for mount(8) and systemd, or that change nothing: reading never sets a time, and every write
+/// is synchronous.
+const IGNORED: [&str; 21] = [
+    "defaults",
+    "_netdev",
+    "nofail",
+    "auto",
+    "noauto",
+    "user",
+    "nouser",
+    "users",
+    "owner",
+    "group",
+    "comment",
+    "atime",
+    "noatime",
+    "nodiratime",
+    "relatime",
+    "norelatime",
+    "lazytime",
+    "async",
+    "sync",
+    "dirsync",
+    "default_permissions",
+];
+const KNOWN: &str =
+    "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, exec, noexec, timeout=SECONDS, hard, soft, wait=SECONDS";
+
+pub(super) struct Options {
+    pub(super) mount: MountOptions,
+    /// The time for which programs wait.
+    pub(super) patience: Patience,
+    /// The time for a first answer. After that, the mount is given up.
+    pub(super) wait: Duration,
+}
+
+impl Options {
+    /// Parses options. Of two that contradict each other, the later one counts.
+    pub(super) fn parse(options: &[String]) -> Result<Options, Failure> {
+        let (mut mount, mut patience, mut wait) = (MountOptions::default(), Patience::default(), 15);
+        for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
+            let (name, value) = option.split_once('=').unwrap_or((option, ""));
+            let seconds = || match value.parse() {
+                Ok(seconds @ 1..=86_400u64) => Ok(seconds),
+                _ => Err(Failure::Usage(format!("-o {option}: expected {name}=SECONDS, 1 to 86400"))),
+            };
+            match (name, value) {
+                ("allow_other", "") => mount.allow_other = true,
+                ("nonempty", "") => mount.nonempty = true,
+                ("ro" | "rw", "") => mount.read_only = name == "ro",
+                ("suid" | "nosuid", "") => mount.suid = name == "suid",
+                ("dev" | "nodev", "") => mount.dev = name == "dev",
+                ("exec" | "noexec", "") => mount.noexec = name == "noexec",
+                ("hard" | "soft", "") => patience.soft = name == "soft",
+                ("timeout", _) => patience.lasts = seconds()? * 1_000_000,
+                ("wait", _) => wait = seconds()?,
+                ("remount", "") => {
+                    return Err(Failure::Usage("-o remount is not supported: unmount, and mount again".into()));
+                }
+                _ if IGNORED.contains(&name) || name.starts_with("x-") || name.starts_with("X-") => {}
+                _ => return Err(Failure::Usage(format!("-o {option}: no such option; there are {KNOWN}"))),
+            }
+        }
+        Ok(Options { mount, patience, wait: Duration::from_secs(wait) })
+    }
+}
