@@ -56,7 +56,7 @@ fn a_command_line_that_cannot_be_right_is_refused() {
     refused(&["node", "--id", "1", "--data", "/nowhere"], 2, &["--peers is missing"]);
     refused(&["node", "--new", "--join", "--data", "/nowhere"], 2, &["--new", "--join"]);
     refused(&["mount", "127.0.0.1:1"], 2, &["no directory was named"]);
-    refused(&["mount", "nowhere", "/tmp"], 2, &["HOST:PORT"]);
+    refused(&["mount", "nowhere:x", "/tmp"], 2, &["HOST:PORT"]);
     refused(&["mount", "127.0.0.1:1", "/tmp", "-o", "rw,allow_othre"], 2, &["allow_othre", "allow_other"]);
     refused(&["up", "/tmp/x", "--nodes", "0"], 2, &["1..=9"]);
     refused(&["frobnicate"], 2, &["frobnicate"]);
