@@ -21,6 +21,9 @@ use console::Term;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The number of attempts before the command says that no node answers.
+const FIRST_LOOKS: usize = 5;
+
 /// Show the cluster's health, its rates, the busiest mounts and files, and who waits for whom
 ///
 /// The screen is drawn anew every second, until Ctrl-C. The rates count the work that reaches the nodes, without
@@ -40,7 +43,9 @@ pub(crate) struct Top {
 impl Top {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (mut observer, runtime) = (Observer::new(self.cluster.addresses()?), runtime()?);
-        let first = runtime.block_on(observer.look())?;
+        // A busy node may miss one look.
+        let mut look = || runtime.block_on(observer.look());
+        let first = (1..FIRST_LOOKS).find_map(|_| look().ok()).map_or_else(look, Ok)?;
         if self.json {
             say!("{}", first.as_json());
         } else if self.once || !Term::stdout().is_term() {
