@@ -5,6 +5,7 @@ mod breaks;
 mod copies;
 mod fairness;
 mod freezing;
+mod lies;
 mod members;
 mod merging;
 mod parted;

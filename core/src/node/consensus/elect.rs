@@ -7,7 +7,7 @@ use super::{
 use crate::node::io::Output;
 use crate::protocol::{ToPeer, WhyOver, all_spoken};
 use crate::types::NodeId;
-use raft::eraftpb::{Message, MessageType};
+use raft::eraftpb::{Entry, Message, MessageType};
 
 /// The most Raft ticks that a node makes up for after a pause. The number is small, so that a node that slept does not
 /// wake up as a candidate.
@@ -73,7 +73,11 @@ impl Consensus {
         applied: u64,
         out: &mut Outbox,
     ) -> bool {
-        if message.from != from.0 || message.to != self.config.id.0 || !self.knows_its_terms() {
+        if message.from != from.0
+            || message.to != self.config.id.0
+            || message.term == 0 && message.get_msg_type() == MessageType::MsgAppend
+            || !self.knows_its_terms()
+        {
             return false;
         }
         match message.get_msg_type() {
@@ -91,6 +95,10 @@ impl Consensus {
                 return false;
             }
             MessageType::MsgAppend => self.append_came(&message),
+            // No follower can have more of a leader's entries than the leader.
+            MessageType::MsgAppendResponse if message.term == self.term() && message.index > self.last_index() => {
+                return false;
+            }
             MessageType::MsgAppendResponse
             | MessageType::MsgHeartbeat
             | MessageType::MsgHeartbeatResponse
@@ -271,7 +279,10 @@ impl Consensus {
 
 /// Whether the entries follow each other without a gap, starting after the message's index.
 fn well_formed(message: &Message) -> bool {
-    message.entries.iter().zip(message.index + 1..).all(|(entry, index)| entry.index == index)
+    // Raft takes the term of an entry that it lacks for 0. A term of 0 would match such an entry.
+    let follows =
+        |(entry, after): (&Entry, u64)| message.index.checked_add(after) == Some(entry.index) && entry.term > 0;
+    (message.log_term > 0 || message.index == 0) && message.entries.iter().zip(1..).all(follows)
 }
 
 fn mixed(seed: u64, term: u64) -> u64 {
