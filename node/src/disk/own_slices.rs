@@ -198,7 +198,7 @@ fn fault_of(error: &SliceError) -> SliceFault {
         SliceError::Missing { .. } => SliceFault::Missing,
         SliceError::Full { .. } => SliceFault::Full,
         SliceError::Damaged { .. } => SliceFault::Damaged, // logged when it was found
-        SliceError::OutOfRange { .. } => {
+        SliceError::OutOfRange { .. } | SliceError::Taken { .. } => {
             tracing::error!("{error}");
             SliceFault::Damaged
         }

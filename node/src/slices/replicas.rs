@@ -86,6 +86,10 @@ impl Replicas {
     /// This node's own disk is asked first. While the disk does not answer, the other nodes are asked first. If the
     /// first answer takes long, both are asked.
     pub(super) async fn get(&self, part: SlicePart) -> Result<Summed, SliceFault> {
+        // Bytes that the state does not list for this node may be those of a refused attempt.
+        if !part.nodes.is_empty() && !part.nodes.contains(&self.me) {
+            return self.get_from_others(&part).await;
+        }
         let (own, others) = (self.own.get(part.clone()), self.get_from_others(&part));
         if self.own.is_late() {
             one_then_both(others, own, || {}).await

@@ -18,6 +18,8 @@ pub enum SliceError {
     Length { id: SliceId, len: usize },
     #[error("cannot store slice {id}: its bytes changed on the way here. Send it again")]
     Changed { id: SliceId },
+    #[error("refused slice {id}: other bytes are stored under this name")]
+    Taken { id: SliceId },
     #[error("cannot store a slice in {path}: the disk is full. Free some room on it, or add a node")]
     Full { path: PathBuf },
     #[error("cannot {what} {path}: {source}. Check the disk and the file's permissions")]

@@ -78,10 +78,11 @@ impl SliceStore {
         Ok((SliceStore { files, index: RwLock::new(index), damaged: Mutex::default(), tail }, report))
     }
 
-    /// Stores a slice, and returns when it is on the disk. Does nothing if the slice is already here.
+    /// Stores a slice, and returns when it is on the disk. Does nothing if the slice is already here with the
+    /// same bytes.
     pub fn put(&self, id: SliceId, data: &Summed) -> Result<(), SliceError> {
         if self.contains(id) {
-            return Ok(());
+            return self.must_be(id, data);
         }
         let location = self.write(id, data)?;
         match self.lock_index().entry(id) {
@@ -93,7 +94,15 @@ impl SliceStore {
             Entry::Occupied(_) => {}
         }
         self.free(location);
-        Ok(())
+        self.must_be(id, data)
+    }
+
+    /// Fails if the stored slice has other bytes. A replica that cannot be read is left to the repair.
+    fn must_be(&self, id: SliceId, data: &Summed) -> Result<(), SliceError> {
+        match self.len(id).map(|len| self.get(id, 0, len)) {
+            Some(Ok(stored)) if stored.data() != data.data() => Err(SliceError::Taken { id }),
+            _ => Ok(()),
+        }
     }
 
     /// Stores a slice in the place of the replica that is here, if there is one. The old replica is removed when the
