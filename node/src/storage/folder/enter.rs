@@ -6,6 +6,7 @@ use crate::storage::sync_folder;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
@@ -20,7 +21,19 @@ const HARMLESS: [&str; 3] = [LOCK, "baton.toml.new", "lost+found"];
 pub(super) fn enter(path: &Path) -> Result<File, FolderError> {
     create(path)?;
     refuse_strangers(path)?;
+    close_to_others(path);
     lock(path)
+}
+
+/// Keeps other users of this machine out: the folder has the bytes of everybody's files.
+fn close_to_others(path: &Path) {
+    let closed = fs::metadata(path).and_then(|found| match found.permissions().mode() {
+        mode if mode & 0o077 == 0 => Ok(()),
+        mode => fs::set_permissions(path, fs::Permissions::from_mode(mode & !0o077)),
+    });
+    if let Err(error) = closed {
+        tracing::warn!("other users may be able to read all data ({error}). Type: chmod 700 {}", path.display());
+    }
 }
 
 fn create(path: &Path) -> Result<(), FolderError> {
