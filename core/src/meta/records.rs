@@ -101,13 +101,13 @@ impl<'s, S: Store + ?Sized> Recording<'s, S> {
 
     /// Returns the records that copies can protect. A kernel checks permissions with the owner and mode that it
     /// received with a name. So a lookup or a listing also returns the rights of the objects found. A read of file
-    /// bytes returns the inode alone.
+    /// bytes returns the inode alone. So does a list of attributes, whose record has names that only root may see.
     pub fn facts(self, query: &Query) -> Vec<Fact> {
         let mut facts = Vec::new();
         for record in self.read.into_inner() {
             let (Record::Value(key, _) | Record::Range { from: key, .. }) = &record;
             let Some(object) = query.object_of(key) else { continue };
-            if matches!(query, Query::ReadLayout(_)) && !matches!(key, Key::Inode(_)) {
+            if matches!(query, Query::ReadLayout(_) | Query::ListXattr(_)) && !matches!(key, Key::Inode(_)) {
                 continue;
             }
             let names = matches!(query, Query::Lookup(_) | Query::ReadDir(_)) && matches!(key, Key::Inode(_));
