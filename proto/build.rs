@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-const AREAS: [&str; 9] = ["types", "meta", "session", "raft", "peers", "slices", "admin", "changes", "compute"];
+const AREAS: [&str; 10] =
+    ["types", "meta", "session", "raft", "peers", "slices", "admin", "changes", "compute", "access"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed=proto");

@@ -7,7 +7,7 @@
 
 use crate::failure::Failure;
 use crate::poison::unpoisoned;
-use crate::{local_network, names};
+use crate::{credentials, local_network, names, sockets};
 use baton_core::mount::Patience;
 use baton_core::types::SessionId;
 use baton_fs_mount::fuse::{MountPoint, mount_points};
@@ -19,7 +19,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The address of this machine's node, unless the node was told another one.
 const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 7400);
@@ -100,12 +100,16 @@ impl Cluster {
         let name = names::client(Path::new(&format!("baton[{}]", std::process::id())));
         let patience = Patience { soft: true, ..Patience::default() };
         let client = Client::new(ClientOptions { client: name.clone(), patience });
-        let options = GrpcOptions { addresses: addresses.clone(), cache_bytes: CACHE_BYTES };
+        let options =
+            GrpcOptions { addresses: addresses.clone(), credentials: credentials::mine(), cache_bytes: CACHE_BYTES };
         let link = GrpcLink::start(&client, options).map_err(Failure::io("start the connection's thread"))?;
         let tree = Tree::new(client.clone());
         let connected = Connected { tree, at: Mutex::default(), addresses, name, mounts, client, link };
-        if connected.client.wait_ready(PATIENCE) {
-            return Ok(connected);
+        let began = Instant::now();
+        while began.elapsed() < PATIENCE {
+            if is_ready(&connected.client, &connected.link)? {
+                return Ok(connected);
+            }
         }
         if connected.link.has_reached_a_node() {
             let why = "a node answers, but no majority of the nodes is at work. `baton status` shows what is wrong";
@@ -129,6 +133,9 @@ impl Cluster {
         let typed = typed.iter().map(|path| absolute(path)).chain(std::env::current_dir());
         if let Some((mount, _)) = typed.filter_map(|path| place_in(mounts, &path)).next() {
             return names::addresses(&mount.source);
+        }
+        if let Some(socket) = sockets::find() {
+            return Ok(vec![socket]);
         }
         if TcpStream::connect_timeout(&HERE, Duration::from_secs(1)).is_ok() {
             return Ok(vec![HERE.to_string()]);
@@ -187,6 +194,14 @@ impl Drop for Connected {
     fn drop(&mut self) {
         self.client.say_goodbye();
         self.link.close();
+    }
+}
+
+/// Waits a moment for a session, and returns whether there is one. Fails if the nodes refuse the client.
+pub(crate) fn is_ready(client: &Client, link: &GrpcLink) -> Result<bool, Failure> {
+    match (client.wait_ready(Duration::from_millis(20)), link.refusal()) {
+        (false, Some(why)) => Err(Failure::Refused(why)),
+        (is_ready, _) => Ok(is_ready),
     }
 }
 

@@ -4,6 +4,7 @@ use baton_fs_mount::fuse::MountError;
 use baton_fs_mount::tree::Why;
 use baton_node::NodeError;
 use baton_node::config::ConfigError;
+use baton_proto::keys::KeyError;
 use std::io::{self, ErrorKind};
 
 /// The meanings of the exit codes, for `--help`. `deploy/baton-node.service` does not start a node again after 2 and 5.
@@ -14,7 +15,8 @@ pub(crate) const EXIT_CODES: &str = "Exit codes:
   3  no node could be reached
   4  something is wrong in the cluster
   5  this node was removed from its cluster
-  6  some changes are not known any more (baton watch): compare anew what is there";
+  6  some changes are not known any more (baton watch): compare anew what is there
+  7  access was refused, or the node is not trusted";
 
 /// The exit code that a shell shows for a program that SIGINT ended.
 pub(crate) const INTERRUPTED: u8 = 130;
@@ -30,6 +32,10 @@ pub(crate) enum Failure {
     Mount(#[from] MountError),
     #[error("{0}")]
     Usage(String),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error("{0}")]
+    Refused(String),
     #[error("{0}")]
     Failed(String),
     #[error("no node could be reached: {0}")]
@@ -82,7 +88,8 @@ impl Failure {
             Failure::Node(error) if error.is_configuration() => 2,
             Failure::Tree { why, .. } if why.is(Errno::ETIMEDOUT) => 3,
             Failure::Node(_) | Failure::Mount(_) | Failure::Io { .. } | Failure::Failed(_) | Failure::Tree { .. } => 1,
-            Failure::Config(_) | Failure::Usage(_) => 2,
+            Failure::Refused(_) => 7,
+            Failure::Config(_) | Failure::Key(_) | Failure::Usage(_) => 2,
             Failure::Unreachable(_) => 3,
             Failure::Unhealthy(_) => 4,
             Failure::Missed(_) => 6,

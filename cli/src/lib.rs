@@ -7,6 +7,7 @@
 mod background;
 mod cluster;
 mod commands;
+mod credentials;
 mod failure;
 mod guard;
 mod interrupt;
@@ -21,15 +22,17 @@ mod poison;
 mod say;
 mod sentences;
 mod signals;
+mod sockets;
 mod systemd;
 mod web;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use commands::files::{self, Files};
 use commands::{
-    compute, discover, fsck, job, lock, manual, member, mount, node, page, place, sh, status, sync, token, top, up,
-    watch,
+    access, compute, discover, fsck, job, lock, manual, member, mount, node, page, place, secret, sh, status, sync,
+    token, top, up, watch,
 };
+use credentials::Told;
 use failure::{EXIT_CODES, Failure};
 use std::process::ExitCode;
 
@@ -40,8 +43,9 @@ use std::process::ExitCode;
     about = "A distributed POSIX file system: one binary, no database, no object store",
     long_about = "Baton is a distributed POSIX file system. Mount a directory on several machines, and every program on each of \
                   them sees one tree.\n\nTo try it on one machine:\n\n    baton up ~/baton\n\nOn several machines of one \
-                  network, begin a cluster on the first and join it on the others:\n\n    baton node --new --data /var/lib/baton\n    baton node --join --data \
-                  /var/lib/baton\n\nThen mount the tree wherever it is wanted:\n\n    baton mount /mnt/baton\n\nWhere there is no \
+                  network, make a secret and copy it to the others. Begin a cluster on the first, and join it on the \
+                  others:\n\n    baton secret new\n    baton node --new --data /var/lib/baton\n    baton node --join --data \
+                  /var/lib/baton\n\nThen mount the tree on them, or invite another machine:\n\n    baton mount /mnt/baton\n    baton invite laptop\n\nWhere there is no \
                   multicast, name a node: --join 10.0.0.1, baton mount 10.0.0.1:7400 /mnt/baton",
     after_help = EXIT_CODES,
     after_long_help = format!("{EXIT_CODES}\n\nBATON_LOG says how much is logged: error, warn (default), info, debug, trace, or \
@@ -50,6 +54,8 @@ use std::process::ExitCode;
 struct Cli {
     #[command(subcommand)]
     command: Command,
+    #[command(flatten)]
+    told: Told,
 }
 
 #[derive(Subcommand)]
@@ -57,6 +63,10 @@ enum Command {
     Up(up::Up),
     Node(node::Node),
     Mount(mount::Mount),
+    Secret(secret::SecretCommand),
+    Invite(access::InviteCommand),
+    Accept(access::Accept),
+    Access(access::AccessCommand),
     Discover(discover::Discover),
     Status(status::Status),
     Top(top::Top),
@@ -86,7 +96,7 @@ pub fn main() -> ExitCode {
         return code;
     }
     let typed = files::as_typed(std::env::args_os().collect());
-    let outcome = run(Cli::parse_from(typed).command).and_then(|()| say::all_said());
+    let outcome = run(Cli::parse_from(typed)).and_then(|()| say::all_said());
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
@@ -96,15 +106,26 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(command: Command) -> Result<(), Failure> {
+fn run(Cli { command, told }: Cli) -> Result<(), Failure> {
     match &command {
         Command::Mount(mount) => log::start(mount.log.as_deref(), true)?,
         command => log::start(None, matches!(command, Command::Up(_) | Command::Node(_) | Command::Guard(_)))?,
     }
+    // These commands make their credentials, or have more places in which to look for them.
+    if !matches!(
+        command,
+        Command::Up(_) | Command::Node(_) | Command::Mount(_) | Command::Secret(_) | Command::Accept(_)
+    ) {
+        told.clone().load()?;
+    }
     match command {
-        Command::Up(up) => up.run(),
-        Command::Node(node) => node.run(),
-        Command::Mount(mount) => mount.run(),
+        Command::Up(up) => up.run(told),
+        Command::Node(node) => node.run(told),
+        Command::Mount(mount) => mount.run(told),
+        Command::Secret(secret) => secret.run(told),
+        Command::Invite(invite) => invite.run(),
+        Command::Accept(accept) => accept.run(told),
+        Command::Access(access) => access.run(),
         Command::Discover(discover) => discover.run(),
         Command::Status(status) => status.run(),
         Command::Top(top) => top.run(),

@@ -1,6 +1,7 @@
 //! Names and addresses, from arguments or by default.
 
 use crate::failure::Failure;
+use baton_proto::connection::is_socket;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
@@ -26,7 +27,7 @@ pub(crate) fn addresses(text: &str) -> Result<Vec<String>, Failure> {
     if addresses.is_empty() {
         return Err(Failure::Usage("no address was given; expected HOST:PORT[,HOST:PORT...]".into()));
     }
-    for address in &addresses {
+    for address in addresses.iter().filter(|address| !is_socket(address)) {
         baton_node::config::check_address("the address", address)?;
     }
     Ok(addresses)

@@ -130,3 +130,11 @@ pub const LOCK_CHAIN_MAX: usize = 64;
 pub const GRANT_PASSES_MAX: usize = 8;
 /// The most locks that one step reads when a session ends.
 pub const ENDED_LOCKS_MAX: usize = 4096;
+
+/// The most rows in the access list. The list is one value of the state, with about 150 bytes for each row.
+pub const GUESTS_MAX: usize = 1024;
+
+/// The most directories that are read to find out whether a restricted mount may use an object, and the most names of
+/// a file that are tried. Beyond these, the answer is no.
+pub const REACH_DIRECTORIES_MAX: usize = 1024;
+pub const REACH_NAMES_MAX: usize = 256;

@@ -15,7 +15,7 @@ use baton_core::mount::{
     Valid,
 };
 use baton_core::session::{ToMount, ToNode};
-use baton_core::types::{Errno, Ino, SessionId};
+use baton_core::types::{Errno, Ino, Rights, SessionId};
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::os::fd::OwnedFd;
@@ -66,6 +66,8 @@ pub struct Client {
     groups_unknown: Once,
     /// The callers' supplementary groups, if the callers are not processes of this computer.
     groups: OnceLock<Vec<u32>>,
+    /// The rights that the node has named. The nodes enforce them; they are here so that answers from copies agree.
+    rights: Mutex<Rights>,
     /// Sends notices to the kernel. Not set if there is no mount, because then no kernel has anything to forget.
     kernel: OnceLock<Kernel>,
 }
@@ -88,6 +90,7 @@ impl Client {
             counting: Counting::default(),
             groups_unknown: Once::new(),
             groups: OnceLock::new(),
+            rights: Mutex::new(Rights::USUAL),
             kernel: OnceLock::new(),
         });
         tick(Arc::downgrade(&client));
@@ -110,6 +113,14 @@ impl Client {
     /// call.
     pub fn set_groups(&self, groups: Vec<u32>) {
         let _already = self.groups.set(groups);
+    }
+
+    pub fn rights(&self) -> Rights {
+        *unpoisoned(self.rights.lock())
+    }
+
+    pub(crate) fn set_rights(&self, rights: Rights) {
+        *unpoisoned(self.rights.lock()) = rights;
     }
 
     /// Starts to send the mount's kernel notices about objects that others are going to change. Called once, as soon as
@@ -201,6 +212,10 @@ impl Client {
 
     /// Begins a call. `done` is called when the call has ended, perhaps before this returns.
     pub fn begin(self: &Arc<Self>, who: Who, call: Call, done: OnDone) {
+        // A node would refuse the slices of a long write without saying why.
+        if matches!(call, Call::Write { .. }) && self.rights().read_only {
+            return done(Err(Errno::EROFS), Kept::default());
+        }
         let id = CallId(self.next_call.fetch_add(1, Ordering::Relaxed));
         let span = tracing::debug_span!("call", id = id.0, what = call.name(), uid = who.uid);
         let (what, interruptible) = (call.name(), call.waits_for_others());
@@ -213,7 +228,7 @@ impl Client {
             }
             calls.insert(id, waiting);
         }
-        self.drive(Input::Call { id, cred: who.cred(), call });
+        self.drive(Input::Call { id, cred: self.rights().squash.of(&who.cred()), call });
     }
 
     /// Runs a call and waits for its end, for callers with a thread of their own.
@@ -337,6 +352,8 @@ impl Client {
                 let client = self.clone();
                 let done: OnPlaced = Box::new(move |outcome| client.drive(Input::Put { call, id, outcome }));
                 match self.link.get() {
+                    // The right to write was taken away during this call. Another attempt would never succeed.
+                    Some(_) if self.rights().read_only => done(Err(SliceFault::Full)),
                     Some(link) => link.put(id, data, file, done),
                     None => done(Err(SliceFault::Unreachable)),
                 }

@@ -7,7 +7,7 @@
 use crate::node::connect;
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::SessionId;
-use baton_proto::connection::innermost;
+use baton_proto::connection::{Credentials, innermost};
 use baton_proto::v1::mount_client::MountClient;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -20,12 +20,12 @@ const AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// Ends a session, and returns when none of its commands can be applied any more. Also succeeds if there is no such
 /// session. `session` is the value of [`Client::claim`](crate::Client::claim).
-pub async fn end_session(addresses: &[String], session: (SessionId, u64)) -> Result<(), String> {
+pub async fn end_session(addresses: &[String], me: &Credentials, session: (SessionId, u64)) -> Result<(), String> {
     let began = Instant::now();
     loop {
         let mut whys = Vec::new();
         for address in addresses {
-            let ended = tokio::time::timeout(ANSWERED_WITHIN, end_at(address, session)).await;
+            let ended = tokio::time::timeout(ANSWERED_WITHIN, end_at(address, me, session)).await;
             match ended.unwrap_or_else(|_| Err("it does not answer".into())) {
                 Ok(()) => return Ok(()),
                 Err(why) => whys.push(format!("{address} ({why})")),
@@ -38,12 +38,12 @@ pub async fn end_session(addresses: &[String], session: (SessionId, u64)) -> Res
     }
 }
 
-async fn end_at(address: &str, (session, nonce): (SessionId, u64)) -> Result<(), String> {
+async fn end_at(address: &str, me: &Credentials, (session, nonce): (SessionId, u64)) -> Result<(), String> {
     let (outgoing, queued) = mpsc::unbounded_channel();
     let tell = |message: ToNode| outgoing.send(message.into()).map_err(|_| "the stream ended".to_owned());
     // Only a session's newest connection counts, and no connection is newer than `u64::MAX`.
     tell(ToNode::Hello { session: Some(session), client: "fence".into(), nonce, link: u64::MAX })?;
-    let mut node = MountClient::new(connect(address).await?);
+    let mut node = MountClient::new(connect(address, me).await?);
     let said = node.session(UnboundedReceiverStream::new(queued)).await;
     let mut said = said.map_err(|status| innermost(&status))?.into_inner();
     while let Some(message) = said.message().await.map_err(|status| innermost(&status))? {

@@ -1,6 +1,6 @@
 //! Connects to a node, and asks for its status.
 
-use baton_proto::connection::{self, Limits};
+use baton_proto::connection::{self, Credentials, Limits, NotConnected};
 use baton_proto::v1;
 use baton_proto::v1::admin_client::AdminClient;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use tonic::transport::Channel;
 const LIMITS: Limits = Limits { ping_after: Duration::from_millis(500), patience: Duration::from_millis(1_300) };
 const STATUS_PATIENCE: Duration = Duration::from_secs(1);
 
-pub(crate) async fn connect(address: &str) -> Result<Channel, String> {
-    connection::connect(address, LIMITS).await
+pub(crate) async fn connect(address: &str, me: &Credentials) -> Result<Channel, NotConnected> {
+    connection::connect(address, LIMITS, me).await
 }
 
 /// Connects at the first use, and again after a loss.
-pub(crate) fn connect_lazily(address: &str) -> Result<Channel, String> {
-    connection::connect_lazily(address, LIMITS)
+pub(crate) fn connect_lazily(address: &str, me: &Credentials) -> Result<Channel, NotConnected> {
+    connection::connect_lazily(address, LIMITS, me)
 }
 
 pub(crate) async fn status_of(channel: Channel) -> Option<v1::StatusReply> {

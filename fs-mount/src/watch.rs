@@ -9,7 +9,7 @@
 use crate::node::{connect, status_of};
 use baton_core::meta::changes::{Batch, Path, Position};
 use baton_core::types::NODES_MAX;
-use baton_proto::connection::innermost;
+use baton_proto::connection::{Credentials, innermost};
 use baton_proto::v1::changes_client::ChangesClient;
 use baton_proto::{MESSAGE_MAX, WatchRequest, v1};
 use std::time::{Duration, Instant};
@@ -35,6 +35,9 @@ pub enum NotWatched {
     Ahead(String),
     #[error("{0}")]
     Unreachable(String),
+    /// The caller may not watch.
+    #[error("{0}")]
+    Refused(String),
 }
 
 /// The changes at a path and below it, in order.
@@ -46,6 +49,7 @@ pub struct Watch {
     /// The addresses that nodes have named since.
     learned: Vec<String>,
     open: Option<Open>,
+    me: Credentials,
 }
 
 struct Open {
@@ -57,8 +61,8 @@ struct Open {
 
 impl Watch {
     /// Watches the changes after a position, or from now on.
-    pub fn new(addresses: Vec<String>, path: &[u8], after: Option<Position>) -> Watch {
-        Watch { path: path.into(), at: after, told: addresses, learned: Vec::new(), open: None }
+    pub fn new(addresses: Vec<String>, me: Credentials, path: &[u8], after: Option<Position>) -> Watch {
+        Watch { path: path.into(), at: after, told: addresses, learned: Vec::new(), open: None, me }
     }
 
     /// Returns the next changes. A result comes at least every second, without changes if there are none. The first
@@ -109,6 +113,7 @@ impl Watch {
                     Err(status) => match status.code() {
                         Code::OutOfRange => refused = Some(NotWatched::Missed(status.message().into())),
                         Code::FailedPrecondition => refused = Some(NotWatched::Ahead(status.message().into())),
+                        Code::PermissionDenied => return Err(NotWatched::Refused(status.message().into())),
                         _ => unreachable.push(format!("{address} ({})", status.message())),
                     },
                 }
@@ -133,9 +138,9 @@ impl Watch {
         let known: Vec<String> = self.told.iter().chain(&self.learned).cloned().collect();
         let mut asked = tokio::task::JoinSet::new();
         for address in &known {
-            let address = address.clone();
+            let (address, me) = (address.clone(), self.me.clone());
             asked.spawn(async move {
-                let channel = connect(&address).await.ok()?;
+                let channel = connect(&address, &me).await.ok()?;
                 Some((address, status_of(channel).await?))
             });
         }
@@ -157,7 +162,7 @@ impl Watch {
     }
 
     async fn open_at(&self, address: &str, leads: bool) -> Result<Open, Status> {
-        let channel = connect(address).await.map_err(Status::unavailable)?;
+        let channel = connect(address, &self.me).await.map_err(Status::unavailable)?;
         let mut client = ChangesClient::new(channel).max_decoding_message_size(MESSAGE_MAX);
         let request = WatchRequest { path: self.path.clone(), after: self.at };
         let first = async {
@@ -174,7 +179,7 @@ impl Watch {
 /// Returns a node's refusal unchanged, and any other failure with the text of its innermost cause.
 fn plain(status: Status) -> Status {
     match status.code() {
-        Code::OutOfRange | Code::FailedPrecondition => status,
+        Code::OutOfRange | Code::FailedPrecondition | Code::PermissionDenied => status,
         _ => Status::unavailable(innermost(&status)),
     }
 }

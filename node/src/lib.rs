@@ -23,6 +23,7 @@
 //! round trip.
 
 mod activity;
+mod audit;
 pub mod config;
 pub mod discovery;
 mod disk;
@@ -46,4 +47,4 @@ pub use handle::{JobStream, Jobs, MountConn, NodeHandle};
 pub use peers::LocalNet;
 pub use run::Clock;
 pub use slices::Slices;
-pub use start::{Links, Node, NodeError, claim, listen, moved, prepare, start_on, whose};
+pub use start::{Entrances, Links, Node, NodeError, claim, listen, moved, prepare, start_on, whose};

@@ -57,6 +57,7 @@ macro_rules! same {
     )*};
 }
 same!(u32, u64, i64, bool, bytes::Bytes, String, Vec<u32>, Option<bool>, Option<u32>, Option<u64>, Option<String>);
+same!(Option<i64>);
 
 /// Reads a field. An error gets the field's name.
 pub(crate) fn need<T: Field<W>, W>(wire: W, field: &str) -> Result<T, BadMessage> {

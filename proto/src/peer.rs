@@ -1,9 +1,10 @@
 //! The messages between nodes: [`ToPeer`], its frames, and the greeting that comes first.
 
+use crate::access::{ask_for, asked_for};
 use crate::bad::{BadMessage, Why};
 use crate::field::{Field, Message, at_least, at_most, enums, messages, need};
 use crate::session::have_one_in_common;
-use crate::session::{read_client, read_commands, read_question, wire_commands, wire_question, wire_who_holds};
+use crate::session::{read_client, read_commands, wire_commands, wire_question, wire_who_holds};
 use crate::types::services;
 use crate::v1::{self, to_peer};
 use crate::{FORMAT_OLDEST, FORMAT_VERSION};
@@ -245,13 +246,16 @@ impl From<ToPeer> for v1::ToPeer {
             ToPeer::NodeLease { tree, sent, lasts } => {
                 Is::NodeLease(to_peer::Lease { view: tree.into_wire(), sent, lasts })
             }
-            ToPeer::OpenSession { client, nonce } => Is::OpenSession(to_peer::OpenSession { client, nonce }),
+            ToPeer::OpenSession { who, client, nonce } => {
+                Is::OpenSession(to_peer::OpenSession { client, nonce, who: who.into_wire() })
+            }
+            ToPeer::Access(order) => Is::Access(order.into()),
             ToPeer::Claim(session) => Is::Claim(session.into_wire()),
             ToPeer::Claimed { session, applied } => {
                 Is::Claimed(to_peer::Claimed { session: session.into_wire(), applied })
             }
             ToPeer::EndSession(session) => Is::EndSession(session.into_wire()),
-            ToPeer::Ask { id, cred, query } => Is::Ask(wire_question(id, cred, query)),
+            ToPeer::Ask { who, id, cred, query } => ask_for(who, wire_question(id, cred, query)),
             ToPeer::Answer { id, reply } => Is::Answer(to_peer::Answered { id, reply: reply.into_wire() }),
             ToPeer::Replies(replies) => {
                 let numbered = |(session, number, reply): (SessionId, u64, _)| to_peer::Numbered {
@@ -336,16 +340,19 @@ impl TryFrom<v1::ToPeer> for ToPeer {
             Is::NodeLease(to_peer::Lease { view, sent, lasts }) => {
                 ToPeer::NodeLease { tree: need(view, "node_lease.view")?, sent, lasts }
             }
-            Is::OpenSession(open) => ToPeer::OpenSession { client: read_client(open.client)?, nonce: open.nonce },
+            Is::Access(order) => ToPeer::Access(need(Some(order), "access")?),
+            Is::OpenSession(open) => ToPeer::OpenSession {
+                who: need(open.who, "who")?,
+                client: read_client(open.client)?,
+                nonce: open.nonce,
+            },
             Is::Claim(session) => ToPeer::Claim(need(session, "claim")?),
             Is::Claimed(to_peer::Claimed { session, applied }) => {
                 ToPeer::Claimed { session: need(session, "claimed.session")?, applied }
             }
             Is::EndSession(session) => ToPeer::EndSession(need(session, "end_session")?),
-            Is::Ask(question) => {
-                let (id, cred, query) = read_question(question)?;
-                ToPeer::Ask { id, cred, query }
-            }
+            Is::Ask(question) => asked_for(None, Some(question))?,
+            Is::AskFor(asked) => asked_for(asked.who, asked.question)?,
             Is::Answer(answered) => ToPeer::Answer { id: answered.id, reply: need(answered.reply, "answer.reply")? },
             Is::Replies(all) => {
                 let one = |n: to_peer::Numbered| {

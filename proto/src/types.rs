@@ -5,8 +5,8 @@ use crate::field::{Field, Message, at_most, enums, messages};
 use crate::{SLICE_NODES_MAX, v1};
 use baton_core::limits::GROUPS_MAX;
 use baton_core::types::{
-    Attr, ClusterId, Cookie, Cred, Errno, Files, Ino, Kind, Name, NodeId, Services, SessionId, SliceId, Stamp, Version,
-    XattrName,
+    Attr, ClusterId, Cookie, Cred, Errno, Files, GuestId, Ino, Kind, Name, NodeId, Services, SessionId, SliceId, Stamp,
+    Version, XattrName,
 };
 use bytes::Bytes;
 
@@ -39,7 +39,7 @@ macro_rules! ids {
         }
     )*};
 }
-ids!(NodeId, Ino, SessionId, ClusterId);
+ids!(NodeId, Ino, SessionId, ClusterId, GuestId);
 
 /// Converts counters. Every value is valid.
 macro_rules! counters {
@@ -153,6 +153,10 @@ impl Message for SliceId {
 
 /// Checks that a mount may use the id: slices of the cluster are not a mount's.
 pub(crate) fn is_a_sessions(id: &SliceId, field: &str) -> Result<(), BadMessage> {
+    // Walks over all slices go on at the next number, so there must be one.
+    if id.number == u64::MAX {
+        return Err(Why::TooMuch { got: id.number, max: u64::MAX - 1 }.at(field.replace("session", "number")));
+    }
     if id.session == SessionId::CLUSTER { Err(Why::Zero.at(field)) } else { Ok(()) }
 }
 

@@ -28,6 +28,9 @@ struct Args {
     /// A mistake to make on purpose.
     #[arg(long)]
     planted: Option<String>,
+    /// Invite mounts and remove them all the time
+    #[arg(long)]
+    guests: bool,
     /// Threads; every seed is run by one.
     #[arg(long, default_value_t = 1)]
     jobs: u64,
@@ -54,7 +57,7 @@ fn main() -> ExitCode {
         other => other.flatten(),
     };
     let (first, seeds) = args.seed.map_or((args.start, args.seeds), |seed| (seed, 1));
-    let plan = |seed| Plan { planted, trace: args.trace, ..Plan::new(seed, size) };
+    let plan = |seed| Plan { planted, guests: args.guests, trace: args.trace, ..Plan::new(seed, size) };
     std::panic::set_hook(Box::new(|_| {})); // a panic is reported as the seed's failure
     let began = Instant::now();
     let next = AtomicU64::new(first);
@@ -106,7 +109,8 @@ fn report_failure(verdict: &Verdict, args: &Args) {
     }
     println!("seed {} FAILS: {}", verdict.seed, failure.what);
     let planted = args.planted.as_ref().map(|p| format!(" --planted {p}")).unwrap_or_default();
-    println!("replay: cargo sim --seed {} --size {}{planted} --trace\n", verdict.seed, args.size);
+    let guests = if args.guests { " --guests" } else { "" };
+    println!("replay: cargo sim --seed {} --size {}{planted}{guests} --trace\n", verdict.seed, args.size);
 }
 
 fn table(stats: &Stats, ran: u64, failed: u64, seconds: f64) {

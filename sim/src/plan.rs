@@ -32,6 +32,8 @@ pub struct Plan {
     pub extents_at_once: usize,
     /// The room for slices on the smallest disk. Others have two or three times as much.
     pub disk: u64,
+    /// Mounts are invited and removed all the time.
+    pub guests: bool,
     pub planted: Option<Planted>,
     pub trace: bool,
 }
@@ -53,6 +55,7 @@ impl Plan {
             extents_at_once: [20, 40, 512][draw(10, 3) as usize],
             disk: [300_000, 2_000_000, ROOMY][draw(8, 3) as usize],
             quiet_us: [200_000, 1_000_000, 5_000_000][draw(9, 3) as usize],
+            guests: false,
             planted: None,
             trace: false,
         }

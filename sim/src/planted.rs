@@ -53,10 +53,12 @@ pub enum Planted {
     MergedUnseen,
     /// A node deletes a slice that it stored for a merge at its next walk, because nothing refers to it yet.
     MergedDropped,
+    /// A node takes a guest for an operator. This needs a plan with guests.
+    GuestUnnamed,
 }
 
 impl Planted {
-    pub const ALL: [Planted; 24] = [
+    pub const ALL: [Planted; 25] = [
         Planted::EarlyPersisted,
         Planted::StaleReader,
         Planted::SliceNotStored,
@@ -81,6 +83,7 @@ impl Planted {
         Planted::DamageServed,
         Planted::MergedUnseen,
         Planted::MergedDropped,
+        Planted::GuestUnnamed,
     ];
 
     pub fn name(self) -> &'static str {
@@ -109,6 +112,7 @@ impl Planted {
             Planted::DamageServed => "damage-served",
             Planted::MergedUnseen => "merged-unseen",
             Planted::MergedDropped => "merged-dropped",
+            Planted::GuestUnnamed => "guest-unnamed",
         }
     }
 

@@ -4,9 +4,11 @@ use crate::faults;
 use crate::mounts::Mount;
 use crate::nodes::{For, Nodes};
 use crate::plan::Plan;
+use crate::planted::Planted;
 use crate::scene::{Address, Event, Incarnation, Scene};
 use baton_core::mount::{CallId, Input, SliceFault, SlicePart};
-use baton_core::types::{Ino, SliceId};
+use baton_core::node::{self, Conn};
+use baton_core::types::{Ino, Principal, SliceId};
 use bytes::Bytes;
 
 pub(crate) struct World {
@@ -150,6 +152,11 @@ impl World {
             return scene.after(delay, Event::Connect(mount, incarnation));
         }
         let stream = scene.streams.open(scene.now, (mount, incarnation), (node, nodes.get(node).incarnation()));
+        if let Some(&guest) = scene.guests.get(&mount)
+            && scene.plan.planted != Some(Planted::GuestUnnamed)
+        {
+            nodes.get_mut(node).give(scene, node::Input::MountIs(Conn(stream), Principal::Guest(guest)));
+        }
         mounts[mount].linked(scene, stream);
     }
 

@@ -48,6 +48,20 @@ fn rules_and_services_decide_where_slices_are_stored_and_cost_no_replicas() {
 }
 
 #[test]
+fn no_change_by_a_removed_guest_lands_after_its_removal() {
+    let plan = |seed| Plan { guests: true, ..Plan::new(seed, Size::Small) };
+    let mut total = Stats::default();
+    for seed in 1..=12 {
+        let verdict = run(plan(seed));
+        total.add(&verdict.stats);
+        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
+    }
+    assert!(total.faults["guest removed"] >= 12 && total.faults["guest refused"] > 0, "{:?}", total.faults);
+    let seen = (1..=12).find_map(|seed| run(Plan { planted: Some(Planted::GuestUnnamed), ..plan(seed) }).failure);
+    assert!(seen.as_ref().is_some_and(|seen| seen.what.contains("removed has made a change")), "{seen:?}");
+}
+
+#[test]
 fn a_large_seed_passes() {
     let verdict = run(Plan::new(3, Size::Large));
     assert!(verdict.failure.is_none(), "{:?}", verdict.failure);

@@ -1,3 +1,4 @@
+pub(crate) mod access;
 pub(crate) mod compute;
 pub(crate) mod discover;
 pub(crate) mod files;
@@ -10,6 +11,7 @@ pub(crate) mod mount;
 pub(crate) mod node;
 pub(crate) mod page;
 pub(crate) mod place;
+pub(crate) mod secret;
 pub(crate) mod sh;
 pub(crate) mod status;
 pub(crate) mod sync;
@@ -18,14 +20,15 @@ pub(crate) mod top;
 pub(crate) mod up;
 pub(crate) mod watch;
 
+use crate::credentials;
 use crate::failure::Failure;
-use baton_proto::connection::innermost;
+use baton_proto::connection::{Credentials, NotConnected, connect_impatiently, innermost};
 use baton_proto::v1::StatusRequest;
 use baton_proto::v1::admin_client::AdminClient;
 use std::error::Error as _;
 use std::time::Duration;
 use tonic::Code;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// Returns a client of the first node that answers.
 async fn admin(addresses: &[String]) -> Result<AdminClient<Channel>, Failure> {
@@ -34,18 +37,19 @@ async fn admin(addresses: &[String]) -> Result<AdminClient<Channel>, Failure> {
 
 /// Returns a connection to the first node that accepts one.
 async fn channel(addresses: &[String]) -> Result<Channel, Failure> {
-    let mut whys = Vec::new();
+    channel_as(addresses, &credentials::mine()).await
+}
+
+async fn channel_as(addresses: &[String], me: &Credentials) -> Result<Channel, Failure> {
+    let (mut whys, mut refusal) = (Vec::new(), None);
     for address in addresses {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|_| Failure::Usage(format!("{address} is no address; expected HOST:PORT")))?
-            .connect_timeout(Duration::from_secs(2))
-            .timeout(Duration::from_secs(60));
-        match endpoint.connect().await {
+        match connect_impatiently(address, Duration::from_secs(60), me).await {
             Ok(channel) => return Ok(channel),
-            Err(error) => whys.push(format!("{address} ({})", plain(&innermost(&error)))),
+            Err(NotConnected::Refused(why)) => refusal = refusal.or(Some(why)),
+            Err(NotConnected::Unreachable(why)) => whys.push(format!("{address} ({})", plain(&why))),
         }
     }
-    Err(Failure::Unreachable(whys.join(", ")))
+    Err(refusal.map_or_else(|| Failure::Unreachable(whys.join(", ")), Failure::Refused))
 }
 
 /// Returns a client of the leader, or of the first node that answers if the leader cannot be reached.
@@ -64,6 +68,7 @@ fn told(status: tonic::Status) -> Failure {
     let why = status.message().to_owned();
     match status.code() {
         Code::FailedPrecondition | Code::NotFound | Code::InvalidArgument | Code::AlreadyExists => Failure::Failed(why),
+        Code::Unauthenticated | Code::PermissionDenied => Failure::Refused(why),
         _ if status.source().is_some() => Failure::Unreachable(format!(
             "what listens there is no baton node, or has just ended ({})",
             innermost(&status)

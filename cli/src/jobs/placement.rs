@@ -5,6 +5,7 @@ use super::attempt;
 use super::host::Host;
 use super::task::Task;
 use super::trouble::Trouble;
+use crate::credentials;
 use baton_core::limits::READ_MAX;
 use baton_core::meta::{Key, PieceSource, Value};
 use baton_core::types::{Attr, Kind, Members, NodeId};
@@ -75,7 +76,7 @@ fn members(host: &Host) -> Option<Members> {
 /// Asks another node to carry out a job. Returns whether it does, or `None` if there is no answer.
 async fn take_there(address: &str, request: TakeRequest) -> Option<bool> {
     let ask = async {
-        let channel = connection::connect(address, LIMITS).await.ok()?;
+        let channel = connection::connect(address, LIMITS, &credentials::mine()).await.ok()?;
         let reply = ComputeClient::new(channel).take(request).await.ok()?;
         Some(reply.into_inner().taken)
     };

@@ -65,6 +65,8 @@ pub fn encode_key(key: &Key) -> Vec<u8> {
         Key::Members => vec![16],
         Key::Version => vec![17],
         Key::Rules => vec![18],
+        Key::Access => vec![19],
+        Key::OlderName(ino, dir, place) => numbers(20, &[ino.0, dir.0, place.0], &[]),
     }
 }
 
@@ -100,6 +102,8 @@ pub fn decode_key(bytes: &[u8]) -> Result<Key, CodecError> {
         16 => Key::Members,
         17 => Key::Version,
         18 => Key::Rules,
+        19 => Key::Access,
+        20 => Key::OlderName(Ino(number(&mut rest)?), Ino(number(&mut rest)?), Cookie(number(&mut rest)?)),
         unknown => return Err(CodecError::UnknownKey(unknown)),
     };
     if rest.is_empty() { Ok(key) } else { Err(CodecError::KeyLength) }

@@ -79,7 +79,9 @@ pub fn object_of(key: &Key) -> Option<Object> {
         | Key::LocksBroken(..)
         | Key::Members
         | Key::Version
-        | Key::Rules => None,
+        | Key::Rules
+        | Key::Access
+        | Key::OlderName(..) => None,
     }
 }
 

@@ -3,12 +3,13 @@
 use super::locks::FileLocks;
 use super::session::Session;
 use crate::types::{
-    Attr, ClusterId, Cookie, Ino, Kind, Members, Name, NodeId, Owner, Rules, SessionId, SliceId, Stamp, Version,
-    XattrName,
+    AccessList, Attr, ClusterId, Cookie, Ino, Kind, Members, Name, NodeId, Owner, Rules, SessionId, SliceId, Stamp,
+    Version, XattrName,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 /// The key of a value. The derived order is the order on disk: all entries of a directory are adjacent, and so are all
 /// extents of a file.
@@ -48,6 +49,10 @@ pub enum Key {
     Version,
     /// The rules on where the bytes of files are stored.
     Rules,
+    /// The invited machines and their rights.
+    Access,
+    /// A name of a file other than its newest: the file, the directory, and the place in its listing.
+    OlderName(Ino, Ino, Cookie),
 }
 
 impl Key {
@@ -77,6 +82,8 @@ pub enum Value {
     Members(Members),
     Version(u32),
     Rules(Rules),
+    Access(Arc<AccessList>),
+    OlderName,
 }
 
 /// The counters of the whole file system.

@@ -7,7 +7,7 @@ use super::outbox::Outbox;
 use super::reports::Reports;
 use super::state::{State, spoken_in_force};
 use crate::protocol::{ToPeer, all_spoken, newest_of};
-use crate::types::{Members, NodeId, Services, SessionId, Space};
+use crate::types::{Members, NodeId, Principal, Services, SessionId, Space};
 use crate::view::listed;
 use std::collections::BTreeMap;
 
@@ -19,6 +19,8 @@ pub(super) struct Here {
     pub(super) consensus: Consensus,
     pub(super) state: State,
     pub(super) reports: Reports,
+    /// The principals of the mounts' connections.
+    pub(super) principals: BTreeMap<Conn, Principal>,
 }
 
 impl Here {
@@ -34,7 +36,7 @@ impl Here {
         out.push(Output::Keeps(newest_of(&recovered.entries)));
         let state = State::new(recovered.base.clone(), recovered.stored, config.speaks, config.extents_at_once);
         let consensus = Consensus::new(config, recovered, listed, now.mono)?;
-        Ok(Here { now, consensus, state, reports: Reports::default() })
+        Ok(Here { now, consensus, state, reports: Reports::default(), principals: BTreeMap::new() })
     }
 
     pub(super) fn mono(&self) -> u64 {
@@ -43,6 +45,15 @@ impl Here {
 
     pub(super) fn me(&self) -> NodeId {
         self.consensus.me()
+    }
+
+    pub(super) fn principal(&self, conn: Conn) -> Principal {
+        self.principals.get(&conn).copied().unwrap_or(Principal::Operator)
+    }
+
+    /// Whether the session belongs to the principal of this connection.
+    pub(super) fn owns(&self, conn: Conn, session: SessionId) -> bool {
+        self.state.access().owner(session) == self.principal(conn)
     }
 
     pub(super) fn leads(&self) -> bool {

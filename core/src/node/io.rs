@@ -7,7 +7,8 @@ use crate::protocol::ToPeer;
 use crate::protocol::Unspoken;
 use crate::session::{Reply, ToMount, ToNode};
 use crate::types::{
-    ClusterId, Fetching, Ino, MemberChange, Members, NoChange, NodeId, SessionId, SliceId, Space, Stamp,
+    AccessError, AccessOrder, ClusterId, Fetching, Ino, MemberChange, Members, NoChange, NodeId, Principal, SessionId,
+    SliceId, Space, Stamp,
 };
 use crate::upkeep::{MergeOrder, Merged, Replication, Walk};
 use crate::view::Changes;
@@ -44,6 +45,10 @@ pub enum Input {
         message: ToNode,
     },
     MountLost(Conn),
+    /// The principal of a connection. This comes before the connection's first message, unless it is an operator's.
+    MountIs(Conn, Principal),
+    /// A change of the access list. The shell repeats it until [`Output::AccessChanged`] comes.
+    Access(AccessOrder),
     /// The log write with this number and all before it are on disk.
     Persisted(u64),
     /// The changes up to this index are in the state store (readable, not yet durable).
@@ -189,6 +194,17 @@ pub enum Output {
         session: SessionId,
         open: bool,
         writes: bool,
+    },
+    /// The outcome of a change of the access list, in this entry. Every node puts this out.
+    AccessChanged {
+        request: u64,
+        entry: u64,
+        outcome: Result<(), AccessError>,
+    },
+    /// A principal asked for something beyond its rights; for the log.
+    Refused {
+        who: Principal,
+        what: &'static str,
     },
     /// The nodes of the cluster, as of now.
     Members(Members),

@@ -2,7 +2,9 @@
 
 use crate::meta::Op;
 use crate::session::Command;
-use crate::types::{ClusterId, Errno, MemberChange, Members, NodeId, Owner, SessionId, SliceId, Stamp};
+use crate::types::{
+    AccessOrder, ClusterId, Errno, MemberChange, Members, NodeId, Owner, Principal, SessionId, SliceId, Stamp,
+};
 use serde::{Deserialize, Serialize};
 
 /// The content of a Raft entry: items with one timestamp. In the log, the entry begins with the version of the format
@@ -54,4 +56,25 @@ pub enum Item {
     },
     /// Puts this version in force, for all entries after this one.
     Raise(u32),
+    /// Opens a session that belongs to a principal other than an operator.
+    OpenSessionOf {
+        who: Principal,
+        client: String,
+        nonce: u64,
+    },
+    /// A change of the access list. `now` is the leader's date in seconds. An entry's timestamp would not do: it stays in
+    /// the future once a leader's clock has been there.
+    Access {
+        order: AccessOrder,
+        now: i64,
+    },
+}
+
+impl Item {
+    pub(crate) fn open_session(who: Principal, client: String, nonce: u64) -> Item {
+        match who {
+            Principal::Operator => Item::OpenSession { client, nonce },
+            who => Item::OpenSessionOf { who, client, nonce },
+        }
+    }
 }

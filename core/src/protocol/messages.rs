@@ -3,7 +3,7 @@
 use crate::meta::Query;
 use crate::session::{Command, Reply};
 use crate::token::Message;
-use crate::types::{Cred, Fetching, Ino, NodeId, Services, SessionId, SliceId, Space};
+use crate::types::{AccessOrder, Cred, Fetching, Ino, NodeId, Principal, Services, SessionId, SliceId, Space};
 use std::collections::BTreeMap;
 
 /// Identifies a tree of the nodes: the leader's term, and the tree's number among that leader's trees.
@@ -135,6 +135,7 @@ pub enum ToPeer {
     },
     /// To the leader: a mount has connected and has no session yet.
     OpenSession {
+        who: Principal,
         client: String,
         nonce: u64,
     },
@@ -146,6 +147,8 @@ pub enum ToPeer {
         applied: u64,
     },
     EndSession(SessionId),
+    /// To the leader: a change of the access list.
+    Access(AccessOrder),
     /// To the leader: the sender now has a replica of this slice on its disk. If another node is named, this replica
     /// takes the place of that node's.
     Replicated {
@@ -156,6 +159,7 @@ pub enum ToPeer {
     },
     /// To the leader: a query, with an id chosen by the sender.
     Ask {
+        who: Principal,
         id: u64,
         cred: Cred,
         query: Query,

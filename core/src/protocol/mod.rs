@@ -9,5 +9,5 @@ mod version;
 
 pub use batch::{Batch, Item};
 pub use messages::{Parcel, Seat, ToPeer, TreeId, Walked, WhyOver};
-pub(crate) use version::{NAMES_SERVICES, UNNAMED, decode_batch, newest_of};
-pub use version::{Speaks, Unspoken, Written, all_spoken, encode_batch};
+pub use version::{KNOWS_GUESTS, Speaks, Unspoken, Written, all_spoken, decode_batch, encode_batch};
+pub(crate) use version::{NAMES_SERVICES, UNNAMED, newest_of};

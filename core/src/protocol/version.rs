@@ -66,6 +66,9 @@ impl std::error::Error for Unspoken {}
 /// The first version in which the list of nodes names the services of each node.
 pub(crate) const NAMES_SERVICES: u32 = 14;
 
+/// The first version with an access list, and with sessions that belong to somebody.
+pub const KNOWS_GUESTS: u32 = 15;
+
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.
 pub(crate) const UNNAMED: u32 = 9;
@@ -86,7 +89,7 @@ pub fn encode_batch(version: u32, batch: &Batch) -> Option<Vec<u8>> {
 }
 
 /// Returns the version in which an entry was written, and its content. This build must speak that version.
-pub(crate) fn decode_batch(data: &[u8]) -> Result<(u32, Batch), postcard::Error> {
+pub fn decode_batch(data: &[u8]) -> Result<(u32, Batch), postcard::Error> {
     let version = version_of(data).ok_or(postcard::Error::DeserializeUnexpectedEnd)?;
     Ok((version, postcard::from_bytes(&data[NAME_BYTES..])?))
 }

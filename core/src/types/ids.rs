@@ -47,6 +47,11 @@ id!(
     ClusterId, "cluster-"
 );
 
+id!(
+    /// The number of a row in the access list.
+    GuestId, "g"
+);
+
 impl Ino {
     pub const ROOT: Ino = Ino(1);
 }

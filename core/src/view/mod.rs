@@ -27,7 +27,7 @@ pub(crate) use shared::Shared;
 
 use crate::limits::LAYERS_MAX;
 use crate::meta::{Fault, Key, Store, Value};
-use crate::types::{Ino, Members, NodeId, Space};
+use crate::types::{AccessList, Ino, Members, NodeId, Space};
 use layers::{Layer, between};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,6 +72,8 @@ pub(crate) struct View {
     base: Base,
     /// The space on the disks of nodes that reported it lately, as far as this node knows.
     pub(crate) spaces: BTreeMap<NodeId, Space>,
+    /// The value of [`Key::Access`], which every request of a guest needs.
+    pub(crate) access: Arc<AccessList>,
     /// On the leader: objects that lost their last name a moment ago and may still be opened, because no mount was
     /// asked about them yet.
     just_unlinked: Option<BTreeSet<Ino>>,
@@ -83,7 +85,15 @@ impl View {
     }
 
     fn over(base: Base, storing: Changes, kept: Changes) -> View {
-        View { fresh: Layer::new(), kept, storing, base, spaces: BTreeMap::new(), just_unlinked: None }
+        View {
+            fresh: Layer::new(),
+            kept,
+            storing,
+            base,
+            spaces: BTreeMap::new(),
+            access: Arc::default(),
+            just_unlinked: None,
+        }
     }
 
     pub(crate) fn absorb(&mut self, changes: Layer) {

@@ -4,7 +4,7 @@ use super::answers::answer;
 use super::{Base, View};
 use crate::meta::{Fault, Key, Query, Store, Value};
 use crate::session::Reply;
-use crate::types::{Cred, NodeId, Space};
+use crate::types::{AccessList, Cred, NodeId, Space};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -87,6 +87,11 @@ impl Reader {
 
     pub(crate) fn merged(&self) -> u64 {
         self.0.merged.load(Ordering::SeqCst)
+    }
+
+    /// Returns the access list, as far as this node has applied it.
+    pub fn access(&self) -> Arc<AccessList> {
+        self.0.read().access.clone()
     }
 
     /// Returns the space on the disks of nodes that reported it lately, as far as this node knows.

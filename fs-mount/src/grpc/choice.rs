@@ -3,6 +3,7 @@
 use crate::node::{connect, status_of};
 use crate::poison::unpoisoned;
 use baton_core::types::NODES_MAX;
+use baton_proto::connection::Credentials;
 use baton_proto::v1;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -58,7 +59,7 @@ pub(super) fn another(known: &[String], next: &mut usize, left: Option<&str>) ->
 /// the mount's queries.
 ///
 /// A node that knows no leader is of no use, so the mount leaves such a node for one that knows a leader.
-pub(super) async fn find_better(channel: Channel, address: &str, known: &Known) -> String {
+pub(super) async fn find_better(channel: Channel, address: &str, known: &Known, me: &Credentials) -> String {
     let mut led: Option<Option<u64>> = None;
     let mut looks = 0_u64;
     loop {
@@ -68,9 +69,9 @@ pub(super) async fn find_better(channel: Channel, address: &str, known: &Known) 
         known.learn(&status);
         let better = if status.leader.is_none() {
             let others = known.all().into_iter().filter(|other| other != address);
-            one_with_a_leader(others, status.node).await
+            one_with_a_leader(others, status.node, me).await
         } else if looks.is_multiple_of(SELDOM) || led.is_some_and(|led| led != status.leader) {
-            better_than(&status, channel.clone(), address).await
+            better_than(&status, channel.clone(), address, me).await
         } else {
             None
         };
@@ -83,17 +84,18 @@ pub(super) async fn find_better(channel: Channel, address: &str, known: &Known) 
 
 /// Returns the first of these nodes that knows a leader. An answer that names the node `but` as leader does not count,
 /// because that node has just said that it knows no leader.
-async fn one_with_a_leader(addresses: impl Iterator<Item = String>, but: u64) -> Option<String> {
+async fn one_with_a_leader(addresses: impl Iterator<Item = String>, but: u64, me: &Credentials) -> Option<String> {
     let mut asked = tokio::task::JoinSet::new();
     for address in addresses {
+        let me = me.clone();
         asked.spawn(async move {
-            let channel = connect(&address).await.ok()?;
+            let channel = connect(&address, &me).await.ok()?;
             let status = status_of(channel).await?;
             let leads = |node: &&v1::NodeStatus| Some(node.id) == status.leader && node.id != but;
             let leader = status.nodes.iter().find(leads)?;
             // This mount may not be able to reach the leader at its listed address. So the listed address is used only
             // if the leader itself answered.
-            Some(if leader.id == status.node { leader.address.clone() } else { address })
+            Some(if leader.id == status.node && !leader.address.is_empty() { leader.address.clone() } else { address })
         });
     }
     while let Some(answered) = asked.join_next().await {
@@ -104,14 +106,14 @@ async fn one_with_a_leader(addresses: impl Iterator<Item = String>, but: u64) ->
     None
 }
 
-async fn better_than(status: &v1::StatusReply, channel: Channel, address: &str) -> Option<String> {
+async fn better_than(status: &v1::StatusReply, channel: Channel, address: &str, me: &Credentials) -> Option<String> {
     let here = way_to(channel).await?;
     let is_leader = |node: &v1::NodeStatus| Some(node.id) == status.leader;
     let others = status.nodes.iter().filter(|node| node.id != status.node && !node.address.is_empty());
     let at_leader = status.leader == Some(status.node);
     let mut nearest: Option<(Duration, String)> = None;
     for node in others.filter(|node| node.address != address && (is_leader(node) || here > FAR)) {
-        let Ok(channel) = connect(&node.address).await else { continue };
+        let Ok(channel) = connect(&node.address, me).await else { continue };
         let Some(there) = way_to(channel.clone()).await else { continue };
         // Believe that a node leads only if the node reports that itself.
         if is_leader(node)

@@ -13,6 +13,7 @@ use crate::link::{Link, OnParts, OnPlaced};
 use baton_core::mount::SlicePart;
 use baton_core::session::ToNode;
 use baton_core::types::{Ino, SliceId};
+use baton_proto::connection::{Credentials, is_socket};
 use bytes::Bytes;
 use choice::Known;
 use slices::{Bulk, Slices};
@@ -25,6 +26,7 @@ use tokio::runtime::{Builder, Runtime};
 pub struct GrpcOptions {
     /// Addresses as `host:port`, in the order in which they are tried.
     pub addresses: Vec<String>,
+    pub credentials: Credentials,
     /// The most memory that the cache of slices may take.
     pub cache_bytes: u64,
 }
@@ -45,14 +47,22 @@ impl GrpcLink {
         let slices = Slices::new(bulk.clone(), options.cache_bytes, runtime.clone());
         let link = Arc::new(GrpcLink { line: line.clone(), slices, _running: running });
         client.set_link(link.clone());
+        // A user at a socket would be somebody else with a guest's key, and could not take the session along.
+        let stays = !options.credentials.is_operator() && options.addresses.iter().all(|address| is_socket(address));
+        let me = if stays { Credentials::default() } else { options.credentials };
         let known = Arc::new(Known::new(options.addresses));
-        runtime.spawn(Connector { client: Arc::downgrade(client), line, bulk, known }.run());
+        runtime.spawn(Connector { client: Arc::downgrade(client), line, bulk, known, me }.run());
         Ok(link)
     }
 
     /// Whether any node has answered so far. Without a majority, nodes answer but give out no session.
     pub fn has_reached_a_node(&self) -> bool {
         self.line.was_open.load(Ordering::SeqCst)
+    }
+
+    /// Returns the reason why a node refuses this client, once every address was tried.
+    pub fn refusal(&self) -> Option<String> {
+        self.line.refusal.get().cloned()
     }
 
     /// Ends the link, after waiting a moment for the last messages to reach the node.

@@ -7,14 +7,15 @@ use crate::node::{connect, connect_lazily};
 use crate::poison::unpoisoned;
 use baton_core::mount::Input;
 use baton_core::session::{ToMount, ToNode};
-use baton_proto::connection::innermost;
+use baton_proto::connection::{Credentials, NotConnected, innermost, is_socket};
 use baton_proto::v1::mount_client::MountClient;
-use baton_proto::{MESSAGE_MAX, in_messages, v1};
+use baton_proto::{MESSAGE_MAX, Standing, in_messages, v1};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::{Code, Status};
 
 /// The time for a node to open a stream. The kernel of a frozen node still accepts connections.
 const OPEN_PATIENCE: Duration = Duration::from_secs(1);
@@ -28,6 +29,7 @@ pub(super) struct Line {
     /// Whether the link is being closed, and opens no new stream.
     closing: AtomicBool,
     streaming: AtomicBool,
+    pub(super) refusal: OnceLock<String>,
     /// Whether any node has ever opened a stream.
     pub(super) was_open: AtomicBool,
 }
@@ -86,6 +88,7 @@ pub(super) struct Connector {
     pub(super) bulk: Arc<Bulk>,
     /// Addresses of nodes: first those that the mount was given, then those that a node named.
     pub(super) known: Arc<Known>,
+    pub(super) me: Credentials,
 }
 
 impl Connector {
@@ -94,6 +97,7 @@ impl Connector {
         let mut next = 0;
         let mut wish: Option<String> = None;
         let mut in_vain = 0;
+        let mut refusal = None;
         let mut left: Option<String> = None;
         loop {
             let known = self.known.all();
@@ -102,7 +106,7 @@ impl Connector {
             match self.session(&address).await {
                 Ok(better) => {
                     wish = better;
-                    in_vain = 0;
+                    (in_vain, refusal) = (0, None);
                     // A node that ends every stream at once must not be asked in a tight loop.
                     if began.elapsed() < BACKOFF_MAX && wish.is_none() {
                         tokio::time::sleep(backoff).await;
@@ -113,7 +117,16 @@ impl Connector {
                     tracing::debug!(%address, "no stream to the node: {why}");
                     // Warn once, after every address has failed: a person may be waiting.
                     in_vain += 1;
-                    if in_vain == known.len() {
+                    if let NotConnected::Refused(why) = &why {
+                        refusal = Some(why.clone());
+                    }
+                    if in_vain >= known.len()
+                        && let Some(refusal) = &refusal
+                    {
+                        let _first = self.line.refusal.set(refusal.clone());
+                    }
+                    // A client that never had a session reports a refusal by itself.
+                    if in_vain == known.len() && (refusal.is_none() || self.has_session()) {
                         let all = known.join(", ");
                         tracing::warn!("no node can be reached at {all} ({why}); still trying");
                     }
@@ -128,28 +141,64 @@ impl Connector {
         }
     }
 
+    fn has_session(&self) -> bool {
+        self.client.upgrade().is_some_and(|client| client.session().is_some())
+    }
+
+    /// Handles a node's error. After a removal from the access list, programs get errors and wait no longer.
+    fn not_let_in(&self, client: &Client, status: &Status) -> NotConnected {
+        let why = status.message().to_owned();
+        match status.code() {
+            Code::PermissionDenied => {
+                if client.wait_ready(Duration::ZERO) {
+                    tracing::error!("{why}");
+                }
+                let _first = self.line.refusal.set(why.clone());
+                self.line.closing.store(true, Ordering::SeqCst);
+                client.give_up();
+                NotConnected::Refused(why)
+            }
+            Code::Unauthenticated | Code::ResourceExhausted => NotConnected::Refused(why),
+            _ => NotConnected::Unreachable(innermost(status)),
+        }
+    }
+
+    /// Takes note of the rights and keys that a node names when a stream begins.
+    fn note(&self, client: &Client, address: &str, Standing { rights, cluster }: Standing) {
+        client.set_rights(rights);
+        if !is_socket(address)
+            && let Err(why) = self.me.learn(cluster)
+        {
+            tracing::error!("the cluster's secret changes, and this machine cannot follow: {why}");
+        }
+    }
+
     /// Runs one stream to its end. Returns an error if no stream was opened, otherwise the address of a better node, if
     /// there is one.
-    async fn session(&self, address: &str) -> Result<Option<String>, String> {
+    async fn session(&self, address: &str) -> Result<Option<String>, NotConnected> {
         let Some(client) = self.client.upgrade() else { return Ok(None) };
-        let channel = connect(address).await?;
-        let bulk = connect_lazily(address)?;
+        let channel = connect(address, &self.me).await?;
+        let bulk = connect_lazily(address, &self.me)?;
         let (outgoing, queued) = mpsc::unbounded_channel();
         let mut mount = MountClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_MAX)
             .max_encoding_message_size(MESSAGE_MAX);
         // The node opens its side of the stream at once, before any message.
         let opened = tokio::time::timeout(OPEN_PATIENCE, mount.session(UnboundedReceiverStream::new(queued))).await;
-        let mut incoming = opened.map_err(|_| "it does not answer")?.map_err(|e| innermost(&e))?.into_inner();
+        let opened = opened.map_err(|_| NotConnected::Unreachable("it does not answer".into()))?;
+        let (headers, mut incoming, _) = opened.map_err(|status| self.not_let_in(&client, &status))?.into_parts();
+        if let Some(standing) = Standing::found_in(&headers) {
+            self.note(&client, address, standing);
+        }
         self.bulk.set(bulk);
         self.line.begin(outgoing);
         client.drive(Input::Linked);
         tracing::info!("connected to {address}");
-        let mut better = None;
+        let mut outcome = Ok(None);
         // The search runs beside the stream, so that messages do not wait for a node that does not answer.
         let mut look = tokio::task::JoinSet::new();
-        let (asked, here, known) = (channel.clone(), address.to_owned(), self.known.clone());
-        look.spawn(async move { find_better(asked, &here, &known).await });
+        let (asked, here, known, me) = (channel.clone(), address.to_owned(), self.known.clone(), self.me.clone());
+        look.spawn(async move { find_better(asked, &here, &known, &me).await });
         loop {
             tokio::select! {
                 message = incoming.message() => match message {
@@ -160,10 +209,14 @@ impl Connector {
                             break;
                         }
                     },
+                    Err(status) if status.code() == Code::ResourceExhausted => {
+                        outcome = Err(self.not_let_in(&client, &status));
+                        break;
+                    }
                     Ok(None) | Err(_) => break,
                 },
                 Some(found) = look.join_next() => {
-                    better = found.ok();
+                    outcome = Ok(found.ok());
                     break;
                 }
             }
@@ -171,6 +224,6 @@ impl Connector {
         self.line.end();
         client.drive(Input::Unlinked);
         tracing::info!("the connection to {address} ended");
-        Ok(better)
+        outcome
     }
 }

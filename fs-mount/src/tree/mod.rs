@@ -115,11 +115,13 @@ impl Tree {
     }
 
     fn resolve(&self, path: &TreePath, follows_last: bool) -> Result<Attr, Why> {
-        let mut at = self.attr_of(Ino::ROOT)?;
+        let root = self.client.rights().root;
+        let mut at = self.attr_of(root)?;
         let mut rest: Vec<Part> = path.parts().iter().rev().cloned().collect();
         let mut links = 0;
         while let Some(part) = rest.pop() {
             let name = match part {
+                Part::Up if at.ino == root => continue,
                 Part::Up => LookupName::DotDot,
                 Part::Name(name) => LookupName::Name(name),
             };

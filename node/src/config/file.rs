@@ -29,6 +29,10 @@ struct Fields {
     tree: Vec<(u64, u64)>,
     away_after_seconds: Option<u64>,
     announce: Option<bool>,
+    secret: Option<PathBuf>,
+    #[serde(default)]
+    plaintext: bool,
+    socket: Option<String>,
     #[serde(default)]
     serve: Vec<Service>,
     #[serde(default)]
@@ -72,6 +76,19 @@ impl ConfigFile {
             std::fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         let parse = |error: toml::de::Error| ConfigError::Parse { path: path.to_owned(), why: error.to_string() };
         Ok(ConfigFile { path: path.to_owned(), fields: toml::from_str(&text).map_err(parse)? })
+    }
+
+    /// Returns the secret's file, and whether the node is to run without TLS.
+    pub fn credentials(&self) -> Result<(Option<PathBuf>, bool), ConfigError> {
+        if self.fields.plaintext && self.fields.secret.is_some() {
+            let why = "it has both `secret` and `plaintext`: remove one of them".into();
+            return Err(ConfigError::Parse { path: self.path.clone(), why });
+        }
+        Ok((self.fields.secret.clone(), self.fields.plaintext))
+    }
+
+    pub fn socket(&self) -> Option<String> {
+        self.fields.socket.clone()
     }
 
     /// Returns the local folders that the node shares.

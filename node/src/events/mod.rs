@@ -8,7 +8,7 @@ use baton_core::meta::ops::BreakLocks;
 use baton_core::node::{Conn, CopyRow, Input, Kept, Status};
 use baton_core::session::{Reply, ToMount};
 use baton_core::token::Row;
-use baton_core::types::{Ino, MemberChange, NodeId, SessionId};
+use baton_core::types::{AccessError, Ino, MemberChange, NodeId, SessionId};
 use baton_core::view::Frozen;
 pub(crate) use inlet::{Inlet, kib};
 pub use refused::{NotBroken, NotChanged, NotFrozen};
@@ -63,6 +63,11 @@ pub(crate) enum Event {
         request: u64,
         change: MemberChange,
         tell: oneshot::Sender<Result<NodeId, NotChanged>>,
+    },
+    /// A caller waits for the outcome of an order that changes the access list.
+    AwaitAccess {
+        request: u64,
+        tell: oneshot::Sender<Result<(), AccessError>>,
     },
     /// A snapshot from another node has replaced this state.
     Overtaken(Arc<State>),

@@ -11,10 +11,13 @@ use crate::slices::Slices;
 use baton_core::meta::locks::FileLock;
 use baton_core::meta::ops::BreakLocks;
 use baton_core::meta::{Answer, Key, Query, Value};
-use baton_core::node::{Conn, CopyRow, Kept, Status};
+use baton_core::node::{Conn, CopyRow, Input, Kept, Status, in_force};
+use baton_core::protocol::KNOWS_GUESTS;
 use baton_core::session::{Reply, ToMount};
 use baton_core::token::Row;
-use baton_core::types::{Cred, Errno, Ino, MemberChange, Members, NodeId, SessionId};
+use baton_core::types::{
+    AccessChange, AccessError, AccessOrder, Cred, Errno, Ino, MemberChange, Members, NodeId, Principal, SessionId,
+};
 use baton_core::view::{Frozen, Reader};
 pub use conn::MountConn;
 pub use jobs::{JobStream, Jobs};
@@ -80,8 +83,12 @@ impl NodeHandle {
         told.await.ok()
     }
 
-    /// Connects a mount. The connection ends when the returned value is dropped.
+    /// Connects an operator's mount. The connection ends when the returned value is dropped.
     pub fn attach(&self, sink: impl Fn(ToMount) + Send + 'static) -> MountConn {
+        self.attach_as(Principal::Operator, sink)
+    }
+
+    pub(crate) fn attach_as(&self, who: Principal, sink: impl Fn(ToMount) + Send + 'static) -> MountConn {
         let conn = Conn(self.conns.fetch_add(1, Ordering::Relaxed));
         let meter = self.meter.clone();
         let sink = move |message| {
@@ -89,6 +96,7 @@ impl NodeHandle {
             sink(message);
         };
         self.tell(Event::Attach { conn, sink: Box::new(sink) });
+        self.tell(Event::Input(Input::MountIs(conn, who)));
         MountConn::new(conn, self.events.clone(), self.meter.clone())
     }
 
@@ -172,6 +180,45 @@ impl NodeHandle {
         match listed {
             Ok(Some(Value::Members(members))) => Ok((node, members)),
             _ => Err(NotChanged::Stopped),
+        }
+    }
+
+    /// Fails unless every node can tell principals apart. An older build would take everybody for an operator.
+    pub(crate) fn knows_guests(&self) -> Result<(), tonic::Status> {
+        match self.reader.with_state(|state| in_force(state)) {
+            Ok(Some(KNOWS_GUESTS..)) => Ok(()),
+            _ => Err(tonic::Status::unavailable("not all nodes are running with this version yet; see `baton status`")),
+        }
+    }
+
+    /// Changes the access list, and returns when this node has applied the change.
+    pub(crate) async fn change_access(&self, change: AccessChange) -> Result<(), tonic::Status> {
+        const AGAIN: Duration = Duration::from_millis(500);
+        let decided = async {
+            loop {
+                while self.knows_guests().is_err() {
+                    tokio::time::sleep(AGAIN).await;
+                }
+                let order =
+                    AccessOrder { request: drawn(), revision: self.reader.access().revision, change: change.clone() };
+                let (tell, mut told) = oneshot::channel();
+                self.tell(Event::AwaitAccess { request: order.request, tell });
+                let outcome = loop {
+                    self.tell(Event::Input(Input::Access(order.clone())));
+                    if let Ok(outcome) = tokio::time::timeout(AGAIN, &mut told).await {
+                        break outcome;
+                    }
+                };
+                if outcome != Ok(Err(AccessError::Overtaken)) {
+                    return outcome;
+                }
+            }
+        };
+        match tokio::time::timeout(ORDER_WITHIN, decided).await {
+            Ok(Ok(outcome)) => outcome.map_err(|why| tonic::Status::failed_precondition(why.to_string())),
+            _ => self
+                .knows_guests()
+                .and(Err(tonic::Status::unavailable("no leader has answered within 10 s; see `baton status`"))),
         }
     }
 

@@ -5,6 +5,7 @@ use crate::random::drawn;
 use crate::unpoisoned::unpoisoned;
 use baton_core::types::{ClusterId, Members, NodeId};
 use baton_proto::PeerHello;
+use baton_proto::connection::Credentials;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
@@ -17,6 +18,7 @@ pub(crate) struct Identity {
     address: String,
     /// A random number, drawn at every start. A node that dials itself by mistake recognizes this number.
     incarnation: u64,
+    pub(super) credentials: Credentials,
     pub(crate) alone: Alone,
     pub(crate) incarnations: Incarnations,
     cluster: Arc<OnceLock<ClusterId>>,
@@ -28,7 +30,12 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    pub(crate) fn new(config: &NodeConfig, members: Members, cluster: Option<ClusterId>) -> Identity {
+    pub(crate) fn new(
+        config: &NodeConfig,
+        members: Members,
+        cluster: Option<ClusterId>,
+        credentials: Credentials,
+    ) -> Identity {
         let known = OnceLock::new();
         if let Some(cluster) = cluster {
             let _first = known.set(cluster);
@@ -41,6 +48,7 @@ impl Identity {
             me,
             address,
             incarnation,
+            credentials,
             alone,
             incarnations,
             cluster: Arc::new(known),

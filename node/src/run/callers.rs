@@ -1,6 +1,6 @@
 use crate::events::{NotBroken, NotChanged, Used};
 use baton_core::session::Reply;
-use baton_core::types::{NoChange, NodeId};
+use baton_core::types::{AccessError, NoChange, NodeId};
 use baton_core::view::Frozen;
 use std::collections::BTreeMap;
 use tokio::sync::{mpsc, oneshot};
@@ -14,6 +14,8 @@ pub(crate) struct Callers {
     breaking: BTreeMap<u64, oneshot::Sender<Result<Reply, NotBroken>>>,
     /// Callers that wait for the outcome of an order to change the list of nodes.
     changing: BTreeMap<u64, oneshot::Sender<Result<NodeId, NotChanged>>>,
+    /// Callers that wait for a change of the access list.
+    access: BTreeMap<u64, oneshot::Sender<Result<(), AccessError>>>,
     /// Callers that wait for the mounts that use an object.
     asking: BTreeMap<u64, mpsc::UnboundedSender<Used>>,
 }
@@ -35,6 +37,17 @@ impl Callers {
 
     pub(super) fn wait_for_members(&mut self, request: u64, tell: oneshot::Sender<Result<NodeId, NotChanged>>) {
         self.changing.insert(request, tell);
+    }
+
+    pub(super) fn wait_for_access(&mut self, request: u64, tell: oneshot::Sender<Result<(), AccessError>>) {
+        self.access.retain(|_, tell| !tell.is_closed());
+        self.access.insert(request, tell);
+    }
+
+    pub(super) fn access_changed(&mut self, request: u64, outcome: Result<(), AccessError>) {
+        if let Some(tell) = self.access.remove(&request) {
+            let _gone = tell.send(outcome);
+        }
     }
 
     pub(super) fn frozen(&mut self, request: u64, state: Option<Frozen>) {

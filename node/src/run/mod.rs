@@ -8,6 +8,7 @@ mod stopped;
 mod troubles;
 mod waits;
 
+use crate::audit;
 use crate::disk::{Disk, OwnSlices};
 use crate::events::{Event, Events, NotBroken, NotChanged, Sink, Used, User};
 use crate::peers::{Identity, Peers};
@@ -158,6 +159,7 @@ impl Runner {
                         let _gone = tell.send(Err(NotChanged::NotLeading));
                     }
                 }
+                Event::AwaitAccess { request, tell } => self.callers.wait_for_access(request, tell),
                 Event::Overtaken(before) => {
                     let (slices, after) = (self.slices.clone(), self.disk.state());
                     self.bulk.spawn_blocking(move || slices.note_what_went(&*before, &*after));
@@ -250,6 +252,8 @@ impl Runner {
             }
             Output::Broke { request, reply } => self.callers.broke_locks(request, reply),
             Output::MembersChanged { request, outcome } => self.callers.members_changed(request, outcome),
+            Output::AccessChanged { request, outcome, .. } => self.callers.access_changed(request, outcome),
+            Output::Refused { who, what } => audit::refused(audit::name(who, &self.machine.reader().access()), what),
             Output::Members(members) => {
                 record::members(&self.folder, &members)?;
                 self.identity.set_members(&members);

@@ -1,12 +1,16 @@
+use super::door::{Caller, Role, beyond};
 use super::outgoing::{Outgoing, Sent, outgoing};
 use crate::handle::NodeHandle;
 use baton_core::session::{ToMount, ToNode};
+use baton_core::types::{Principal, PublicKey};
+use baton_proto::Standing;
 use baton_proto::v1::{self, mount_server::Mount};
 use tonic::{Request, Response, Status, Streaming};
 
 /// The service for mounts: an ordered stream in each direction.
 pub(crate) struct MountService {
     pub(crate) node: NodeHandle,
+    pub(crate) cluster: Vec<PublicKey>,
 }
 
 #[tonic::async_trait]
@@ -14,15 +18,30 @@ impl Mount for MountService {
     type SessionStream = Sent;
 
     async fn session(&self, request: Request<Streaming<v1::ToNode>>) -> Result<Response<Self::SessionStream>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let (who, rights) = caller.standing()?;
         let (outgoing, sent) = outgoing();
-        tokio::spawn(listen(self.node.clone(), request.into_inner(), outgoing));
-        Ok(Response::new(sent))
+        tokio::spawn(listen(self.node.clone(), (caller, who), request.into_inner(), outgoing));
+        let mut response = Response::new(sent);
+        Standing { rights, cluster: self.cluster.clone() }.put_in(response.metadata_mut());
+        Ok(response)
     }
 }
 
-async fn listen(node: NodeHandle, mut incoming: Streaming<v1::ToNode>, outgoing: Outgoing) {
-    let sink = outgoing.clone();
-    let conn = node.attach(move |message| sink.tell(message));
+async fn listen(
+    node: NodeHandle,
+    (caller, who): (Caller, Principal),
+    mut incoming: Streaming<v1::ToNode>,
+    outgoing: Outgoing,
+) {
+    let (sink, role) = (outgoing.clone(), caller.role.clone());
+    let conn = node.attach_as(who, move |message| {
+        if let Role::Limited(account) = &role {
+            account.show(&message);
+        }
+        sink.tell(message);
+    });
+    let mut is_first = true;
     loop {
         if outgoing.wait_for_room().await {
             // The mount has just read its answers, so it is alive. The mount's own keepalive may come only after many
@@ -37,8 +56,12 @@ async fn listen(node: NodeHandle, mut incoming: Streaming<v1::ToNode>, outgoing:
         };
         let bytes = baton_proto::size_of(&message);
         match ToNode::try_from(message) {
-            // Most queries are answered here, without the machine.
-            Ok(ToNode::Ask { id, cred, query, keep: false }) => {
+            // The state enforces the quota. This refusal only says why there will be no session.
+            Ok(ToNode::Hello { session: None, .. }) if is_first && !node.reader().access().may_open_session(who) => {
+                return outgoing.fail(caller.refuse("Mount/Session", beyond("sessions")));
+            }
+            // Most queries of operators are answered here, without the machine.
+            Ok(ToNode::Ask { id, cred, query, keep: false }) if who == Principal::Operator => {
                 match node.ask_now(&cred, &query).inspect(|_| conn.count(&query)) {
                     Some(reply) => outgoing.tell(ToMount::Answer { id, reply, facts: Vec::new() }),
                     None => conn.tell_in_turn(ToNode::Ask { id, cred, query, keep: false }, bytes).await,
@@ -46,9 +69,9 @@ async fn listen(node: NodeHandle, mut incoming: Streaming<v1::ToNode>, outgoing:
             }
             Ok(message) => conn.tell_in_turn(message, bytes).await,
             Err(bad) => {
-                tracing::warn!("closed the connection of a mount, which sent something wrong: {bad}");
-                return outgoing.fail(bad.into());
+                return outgoing.fail(caller.refuse("Mount/Session", bad.into()));
             }
         }
+        is_first = false;
     }
 }

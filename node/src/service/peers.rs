@@ -1,3 +1,4 @@
+use super::door::Caller;
 use crate::disk::StateSlot;
 use crate::events::{Events, Inlet};
 use crate::peers::Identity;
@@ -27,7 +28,7 @@ impl Peers for PeersService {
         &self,
         request: Request<Streaming<v1::PeerFrame>>,
     ) -> Result<Response<Self::MessagesStream>, Status> {
-        let machine = request.remote_addr().map(|address| address.ip().to_string()).unwrap_or_default();
+        let machine = Caller::of(request.extensions())?.from;
         let mut incoming = request.into_inner();
         let first = incoming.message().await?.ok_or_else(|| Status::invalid_argument("a peer greets first"))?;
         let PeerFrame::Hello(theirs) = PeerFrame::try_from(first)? else {

@@ -1,3 +1,4 @@
+use super::door::{Caller, Role};
 use crate::activity::Meter;
 use crate::disk::OwnSlices;
 use crate::slices::Slices;
@@ -29,7 +30,15 @@ impl SlicesService {
 #[tonic::async_trait]
 impl slices_server::Slices for SlicesService {
     async fn put(&self, request: Request<v1::PutSlice>) -> Result<Response<v1::Placed>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let PutSlice { id, data, replica_only, file } = PutSlice::try_from(request.into_inner())?;
+        if let Role::Limited(account) = &caller.role
+            && (replica_only || !self.slices.is_open_to(account.who, id))
+        {
+            return Err(
+                caller.refuse("Slices/Put", Status::permission_denied("a mount stores only its own new slices"))
+            );
+        }
         // A request from another node never waits for this room, because two primaries could then wait for each other.
         let outcome = if replica_only {
             self.own.put(id, data).await.map(|()| vec![self.me])
@@ -42,7 +51,14 @@ impl slices_server::Slices for SlicesService {
     }
 
     async fn get(&self, request: Request<v1::GetSlice>) -> Result<Response<v1::SliceBytes>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let GetSlice { id, at, len, nodes } = GetSlice::try_from(request.into_inner())?;
+        if let Role::Limited(account) = &caller.role
+            && !account.was_shown(id, at, len)
+        {
+            caller.refuse("Slices/Get", Status::not_found("this node has not shown these bytes in a layout"));
+            return Ok(Response::new(SliceBytes::Err(failure(SliceFault::Missing)).into()));
+        }
         let _room = match nodes.is_empty() {
             true => None,
             false => Some(self.room.acquire().await.map_err(|_| Status::unavailable("the node stops"))?),

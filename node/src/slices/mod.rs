@@ -23,7 +23,7 @@ use crate::unpoisoned::unpoisoned;
 use baton_core::meta::{Fault, Key, Placement, Store, Value};
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::replicas::{Asking, enough_replicas, is_full, is_full_disk, replicas_wanted, with_room};
-use baton_core::types::{Ino, Members, NodeId, Rule, SessionId, SliceId, Space};
+use baton_core::types::{Ino, Members, NodeId, Principal, Rule, SessionId, SliceId, Space};
 use baton_core::upkeep::Survey;
 use baton_core::view::Reader;
 use baton_proto::Summed;
@@ -88,6 +88,13 @@ impl Slices {
     /// without a rule, and move later.
     fn rule_for(&self, file: Option<Ino>) -> Option<Rule> {
         self.reader.with_state(|state| Placement::load(state).ok()?.of_file(state, file?).ok()?.cloned())
+    }
+
+    /// Whether a slice is of one of this principal's sessions, and in no file yet. Later, other bytes under its name
+    /// could land on a node without a replica, and change a file that has gone to somebody else.
+    pub(crate) fn is_open_to(&self, who: Principal, id: SliceId) -> bool {
+        self.reader.access().owner(id.session) == who
+            && self.reader.with_state(|state| state.get(&Key::Slice(id))) == Ok(None)
     }
 
     /// Returns how many replicas a slice should have now, while some nodes may be away.

@@ -12,6 +12,7 @@
 //! ```
 
 mod data;
+mod entrances;
 mod error;
 mod links;
 mod node;
@@ -26,7 +27,8 @@ use crate::peers::{Identity, LocalNode};
 use crate::random::drawn;
 use crate::run::{Callers, Changes, Clock, Runner, Stopped};
 use crate::service::{
-    About, AdminService, ChangesService, ComputeService, MountService, PeersService, Services, SlicesService,
+    About, AccessService, AdminService, ChangesService, ComputeService, MountService, PeersService, Services,
+    SlicesService,
 };
 use crate::slices::{Repair, Slices};
 use crate::storage::{DataFolder, Recovered};
@@ -36,6 +38,7 @@ use baton_core::types::{ClusterId, Members, Owner};
 use baton_core::upkeep::MergeRule;
 use baton_proto::SPEAKS;
 use data::{Opened, members_known, open};
+pub use entrances::Entrances;
 pub use error::NodeError;
 pub use links::Links;
 pub use node::Node;
@@ -53,17 +56,14 @@ pub fn listen(address: &str) -> Result<TcpListener, NodeError> {
     TcpListener::bind(address).map_err(|source| NodeError::Listen { address: address.to_owned(), source })
 }
 
-/// Starts a node on a listener that the caller has bound already, so that nobody else can take a port that was found to
+/// Starts a node on listeners that the caller has bound already, so that nobody else can take a port that was found to
 /// be free. `bulk` is the runtime, with threads of its own, that handles slices.
 pub fn start_on(
-    listener: TcpListener,
+    entrances: Entrances,
     config: &NodeConfig,
     links: Links,
     bulk: tokio::runtime::Handle,
 ) -> Result<Node, NodeError> {
-    let listen = |source| NodeError::Listen { address: config.listen.clone(), source };
-    listener.set_nonblocking(true).map_err(listen)?;
-    let address = listener.local_addr().map_err(listen)?;
     let opened = open(config)?;
     let (tell_ready, ready) = std::sync::mpsc::channel();
     let asked_to_stop = Arc::new(AtomicBool::new(false));
@@ -73,11 +73,11 @@ pub fn start_on(
         .spawn(move || {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(NodeError::Thread)?;
-            runtime.block_on(run(&config, opened, listener, links, bulk, asked, &tell_ready))
+            runtime.block_on(run(&config, opened, entrances, links, bulk, asked, &tell_ready))
         })
         .map_err(NodeError::Thread)?;
     match ready.recv() {
-        Ok(handle) => Ok(Node::new(handle, address, asked_to_stop, thread)),
+        Ok(handle) => Ok(Node::new(handle, asked_to_stop, thread)),
         Err(_) => Err(thread.join().unwrap_or(Err(NodeError::Panicked)).err().unwrap_or(NodeError::Panicked)),
     }
 }
@@ -87,7 +87,7 @@ pub fn start_on(
 async fn run(
     config: &NodeConfig,
     opened: Opened,
-    listener: TcpListener,
+    entrances: Entrances,
     links: Links,
     bulk: tokio::runtime::Handle,
     asked_to_stop: Arc<AtomicBool>,
@@ -100,7 +100,8 @@ async fn run(
     let known = members_known(&folder, &state)?;
     let is_founder = known.is_none();
     let members = known.unwrap_or_else(|| Members::founding(config.peers.clone()));
-    let identity = Identity::new(config, members.clone(), folder.cluster());
+    let credentials = entrances.credentials.clone();
+    let identity = Identity::new(config, members.clone(), folder.cluster(), credentials.clone());
     let changes = Arc::new(Changes::starting_after(state.applied().index));
     let state = StateSlot::new(state);
     let room = Room::new(folder.path().to_owned());
@@ -117,8 +118,8 @@ async fn run(
 
     let disk = Disk::start(log, state.clone(), folder.state(), room, events.clone()).map_err(NodeError::Thread)?;
 
-    let listener = tokio::net::TcpListener::from_std(listener)
-        .map_err(|source| NodeError::Listen { address: config.listen.clone(), source })?;
+    let (port, socket) =
+        entrances.open().map_err(|source| NodeError::Listen { address: config.listen.clone(), source })?;
     let about = About {
         addresses: config.peers.clone(),
         peers: peers.clone(),
@@ -126,7 +127,8 @@ async fn run(
         started: Instant::now(),
     };
     let services = Services {
-        mount: MountService { node: node.clone() },
+        access: AccessService { node: node.clone(), cluster: credentials.cluster(), admitting: Default::default() },
+        mount: MountService { node: node.clone(), cluster: credentials.cluster() },
         peers: PeersService { identity: identity.clone(), peers: peers.clone(), events: events.clone(), state },
         slices: SlicesService::new(id, own.clone(), slices.clone(), node.meter().clone()),
         admin: AdminService { node: node.clone(), about },
@@ -134,7 +136,7 @@ async fn run(
         compute: ComputeService { node: node.clone() },
     };
     let (stop_serving, stopped) = oneshot::channel();
-    tokio::spawn(services.serve(listener, stopped));
+    tokio::spawn(services.serve(port, socket, credentials, stopped));
 
     bulk.spawn(activity::tick(node.meter().clone(), reader.clone(), events.clone()));
     repair(Repair::new(id, slices.clone(), own.clone(), reader, events.clone()), &bulk, events.clone());

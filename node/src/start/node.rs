@@ -1,7 +1,6 @@
 use super::error::NodeError;
 use crate::events::Event;
 use crate::handle::NodeHandle;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
@@ -9,7 +8,6 @@ use std::thread::JoinHandle;
 /// A running node, which stops when it is told to, or when this value is dropped.
 pub struct Node {
     handle: NodeHandle,
-    address: SocketAddr,
     asked_to_stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<(), NodeError>>>,
 }
@@ -17,20 +15,14 @@ pub struct Node {
 impl Node {
     pub(super) fn new(
         handle: NodeHandle,
-        address: SocketAddr,
         asked_to_stop: Arc<AtomicBool>,
         thread: JoinHandle<Result<(), NodeError>>,
     ) -> Node {
-        Node { handle, address, asked_to_stop, thread: Some(thread) }
+        Node { handle, asked_to_stop, thread: Some(thread) }
     }
 
     pub fn handle(&self) -> &NodeHandle {
         &self.handle
-    }
-
-    /// Returns the address on which the node listens, with the real port if port 0 was asked for.
-    pub fn address(&self) -> SocketAddr {
-        self.address
     }
 
     /// Waits until the node has stopped, by itself or because it was told to.

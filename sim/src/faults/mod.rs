@@ -1,6 +1,7 @@
 //! The faults: chosen by chance, and repaired after a while.
 
 mod cuts;
+mod guests;
 
 use crate::mounts::Mount;
 use crate::nodes::Nodes;
@@ -14,6 +15,9 @@ use std::collections::BTreeSet;
 pub(crate) fn start(scene: &mut Scene) {
     let first = scene.rng.range(500_000, 4_000_000);
     scene.after(first, Event::Fault(Fault::Strike));
+    if scene.plan.guests {
+        scene.after(first, Event::Fault(Fault::Access));
+    }
 }
 
 pub(crate) fn happen(scene: &mut Scene, nodes: &mut Nodes, mounts: &mut [Mount], fault: Fault) {
@@ -35,6 +39,8 @@ pub(crate) fn happen(scene: &mut Scene, nodes: &mut Nodes, mounts: &mut [Mount],
                 mounts[mount].start(scene);
             }
         }
+        Fault::Access => guests::next_step(scene, nodes, mounts),
+        Fault::GivesUp(guest) => guests::gives_up(scene, mounts, guest),
         Fault::Mend => scene.net.heal(),
         Fault::Roll(node) => roll(scene, nodes, node),
         Fault::Upgrade(node, build) => nodes.upgrade(scene, node, build),

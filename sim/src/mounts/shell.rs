@@ -44,7 +44,8 @@ impl Shell {
 
     pub(super) fn start(&mut self, scene: &mut Scene) {
         let mount = self.mount;
-        let (client, nonce) = (format!("host{mount}:/mnt"), scene.rng.next());
+        let client = scene.guests.get(&mount).map_or(format!("host{mount}:/mnt"), |guest| format!("guest {guest}"));
+        let nonce = scene.rng.next();
         let machine = self.machine.insert(MountMachine::new(Config { client, nonce, patience: Patience::default() }));
         if nonce.is_multiple_of(4) {
             // This cache has room for a few files only, so copies go back all the time.

@@ -98,7 +98,7 @@ impl Node {
         self.is_running() && self.frozen_until <= now
     }
 
-    pub(super) fn reader(&self) -> Option<Reader> {
+    pub(crate) fn reader(&self) -> Option<Reader> {
         self.machine.as_ref().map(|machine| machine.reader())
     }
 

@@ -2,13 +2,13 @@
 
 use super::Nodes;
 use crate::planted::Planted;
-use crate::scene::{Address, Event, Incarnation, Scene};
+use crate::scene::{Address, Event, Fault, Incarnation, Scene};
 use baton_core::limits::{OPERATION_KEYS_MAX, STEP_KEYS_MAX};
 use baton_core::meta::{Query, Step, Stop, Txn};
 use baton_core::node::{Conn, Input, NodeMachine, Now, Output};
 use baton_core::protocol::ToPeer;
 use baton_core::session::{Reply, ToMount, ToNode};
-use baton_core::types::{Cred, NodeId, Stamp};
+use baton_core::types::{Cred, GuestId, NodeId, Stamp};
 
 impl Nodes {
     pub(crate) fn wake(&mut self, scene: &mut Scene, node: usize, incarnation: Incarnation) {
@@ -80,6 +80,13 @@ impl Nodes {
                 scene.after(delay, Event::MemberDone(node, incarnation));
             }
             Output::Cluster(_) => {}
+            Output::AccessChanged { request, entry, outcome } => {
+                if request > 0 && outcome.is_ok() && scene.evidence.guest_removed(GuestId(request), entry) {
+                    scene.count("guest removed");
+                    scene.after(3_000_000, Event::Fault(Fault::GivesUp(GuestId(request))));
+                }
+            }
+            Output::Refused { .. } => scene.count("guest refused"),
             Output::DropSlices(ids) => {
                 let delay = scene.rng.delay(10_000);
                 scene.after(delay, Event::SlicesDropped(node, incarnation, ids));

@@ -3,7 +3,7 @@
 use baton_core::mount::{CallId, Done, Forget, SliceFault, SlicePart, Valid};
 use baton_core::protocol::ToPeer;
 use baton_core::session::{ToMount, ToNode};
-use baton_core::types::{Errno, Ino, NodeId, SliceId};
+use baton_core::types::{Errno, GuestId, Ino, NodeId, SliceId};
 use baton_core::upkeep::{MergeOrder, Merged, Replication};
 use baton_core::view::Changes;
 use bytes::Bytes;
@@ -110,6 +110,10 @@ pub(crate) enum Fault {
     PowerCut(usize, Incarnation, Blackout),
     /// A process ends by itself, because its node was removed from the cluster.
     Ends(usize),
+    /// The operator's next change of the access list.
+    Access,
+    /// A removed guest stops trying.
+    GivesUp(GuestId),
 }
 
 /// A power cut during the next sync of a slice or of the log.

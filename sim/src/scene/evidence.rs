@@ -4,7 +4,7 @@ use crate::check::{Act, History, Saw};
 use baton_core::meta::Answer;
 use baton_core::meta::changes::{Applied, Change};
 use baton_core::session::Reply;
-use baton_core::types::SessionId;
+use baton_core::types::{GuestId, SessionId};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -12,6 +12,8 @@ pub(crate) struct Evidence {
     pub(crate) history: History,
     /// For each order to break locks, whether it was applied.
     orders: Vec<bool>,
+    /// The entries that removed guests.
+    removed: BTreeMap<GuestId, u64>,
     /// The changes of each entry, as the first node reported them.
     changes: BTreeMap<u64, Vec<Change>>,
     /// Failed calls that are correct only if this session had ended. The mount may not know that yet, but the nodes do.
@@ -23,6 +25,15 @@ impl Evidence {
     pub(crate) fn add_order(&mut self) -> u64 {
         self.orders.push(false);
         self.orders.len() as u64 - 1
+    }
+
+    /// Records the removal of a guest. Returns whether this is the first report of it.
+    pub(crate) fn guest_removed(&mut self, guest: GuestId, entry: u64) -> bool {
+        self.removed.insert(guest, entry).is_none()
+    }
+
+    pub(crate) fn was_removed(&self, guest: GuestId) -> bool {
+        self.removed.contains_key(&guest)
     }
 
     pub(crate) fn were_locks_broken(&self) -> bool {
@@ -52,10 +63,17 @@ impl Evidence {
     }
 
     /// Checks that all nodes report the same changes for each entry, because a watcher may continue at any node.
+    /// No change may be by a guest that was removed before.
     pub(crate) fn changes_told(&mut self, node: usize, applied: Applied) -> Result<(), String> {
         let mut told: BTreeMap<u64, Vec<Change>> =
             (applied.from + 1..=applied.up_to).map(|at| (at, Vec::new())).collect();
         for change in applied.changes {
+            let guest = change.by.strip_prefix("guest ").and_then(|id| id.parse().ok()).map(GuestId);
+            if let Some(removed) = guest.and_then(|guest| self.removed.get(&guest))
+                && *removed <= change.at.entry
+            {
+                return Err(format!("a guest that entry {removed} removed has made a change: {change:?}"));
+            }
             told.entry(change.at.entry).or_default().push(change);
         }
         for (entry, changes) in told {

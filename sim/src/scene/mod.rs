@@ -18,9 +18,11 @@ use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::stats::Stats;
 use baton_core::session::{ToMount, ToNode};
+use baton_core::types::GuestId;
 use evidence::Evidence;
 use future::Future;
 use network::Network;
+use std::collections::BTreeMap;
 use streams::Streams;
 use trace::Trace;
 
@@ -35,6 +37,8 @@ pub(crate) struct Scene {
     pub(crate) net: Network,
     pub(crate) streams: Streams,
     pub(crate) evidence: Evidence,
+    /// The mounts that are guests.
+    pub(crate) guests: BTreeMap<usize, GuestId>,
     pub(crate) plan: Plan,
     pub(crate) stats: Stats,
     /// Everything is healed. Processes finish their calls and begin nothing new.
@@ -58,6 +62,7 @@ impl Scene {
             plan,
             stats: Stats::default(),
             calm: false,
+            guests: BTreeMap::new(),
             failure: None,
         }
     }

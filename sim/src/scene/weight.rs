@@ -69,6 +69,7 @@ fn weigh_to_peer(message: &ToPeer) -> u64 {
         ToPeer::Claimed { session, applied } => (24, session.0 ^ applied << 16),
         ToPeer::EndSession(session) => (7, session.0),
         ToPeer::Replicated { slice, .. } => (8, slice.number ^ slice.session.0 << 40),
+        ToPeer::Access(order) => (40, order.revision),
         ToPeer::Spaces(spaces) => (25, spaces.len() as u64),
         ToPeer::Ask { id, .. } => (9, *id),
         ToPeer::Answer { id, reply } => (10, id.wrapping_mul(2) ^ u64::from(reply.is_some())),

@@ -1,7 +1,7 @@
 //! Makes many files through the API, without the kernel, and measures how fast that is. The memory and time that a node
 //! needs for them can be seen from outside.
 //!
-//! `api_load ADDR[,ADDR...] [--files 1000000] [--in-flight 512] [--per-dir 1000]`
+//! `BATON_SECRET_FILE=FILE api_load ADDR[,ADDR...] [--files 1000000] [--in-flight 512] [--per-dir 1000]`
 
 use baton_core::types::Ino;
 use baton_tests::harness::Api;

@@ -1,5 +1,6 @@
 //! A mount without a kernel: calls that go straight to the cluster, very many at once.
 
+use super::secret::operator;
 use baton_core::meta::ops::{Create, Mkdir};
 use baton_core::meta::{Answer, Op};
 use baton_core::mount::{Call, Done, Patience};
@@ -29,7 +30,7 @@ impl Api {
     pub fn connect(addresses: &str, max: usize) -> Result<Api, String> {
         let client = Client::new(ClientOptions { client: "api".into(), patience: Patience::default() });
         let addresses = addresses.split(',').map(str::to_owned).collect();
-        let options = GrpcOptions { addresses, cache_bytes: 1 << 20 };
+        let options = GrpcOptions { addresses, credentials: operator(), cache_bytes: 1 << 20 };
         let link = GrpcLink::start(&client, options).map_err(|error| error.to_string())?;
         if !client.wait_ready(Duration::from_secs(15)) {
             return Err("no node can be reached".into());

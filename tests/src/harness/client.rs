@@ -1,5 +1,6 @@
 //! Ways to a node that are neither the mount nor the command line.
 
+use super::secret::connect;
 use baton_proto::v1::admin_client::AdminClient;
 use baton_proto::v1::{StatusReply, StatusRequest};
 use bytes::{Buf, BufMut, Bytes};
@@ -7,18 +8,12 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 const PATIENCE: Duration = Duration::from_secs(3);
 
 fn runtime() -> Runtime {
     Builder::new_current_thread().enable_all().build().expect("a runtime")
-}
-
-/// Returns a plain connection, as a stranger makes it: without the settings that `baton_proto::connection` adds.
-fn strangers_endpoint(address: &str) -> Endpoint {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
-    endpoint.connect_timeout(PATIENCE).timeout(PATIENCE)
 }
 
 /// A client that only asks one node, while `baton status` may ask another one in its place.
@@ -33,7 +28,7 @@ impl Admin {
 
     pub fn status(&self) -> Option<StatusReply> {
         runtime().block_on(async {
-            let channel = strangers_endpoint(&self.address).connect().await.ok()?;
+            let channel = connect(&self.address, PATIENCE).await.ok()?;
             Some(AdminClient::new(channel).status(StatusRequest {}).await.ok()?.into_inner())
         })
     }
@@ -88,7 +83,7 @@ pub fn raw_call(
 ) -> Result<usize, Status> {
     runtime().block_on(async {
         let channel: Channel =
-            strangers_endpoint(address).connect().await.map_err(|error| Status::unavailable(error.to_string()))?;
+            connect(address, PATIENCE).await.map_err(|error| Status::unavailable(error.to_string()))?;
         let mut grpc = tonic::client::Grpc::new(channel);
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let path = method.parse().expect("a method's path");

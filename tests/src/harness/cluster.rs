@@ -93,6 +93,11 @@ impl Cluster {
         self.node_mut(id).options = options.iter().map(|option| option.to_string()).collect();
     }
 
+    /// Gives each node a clock of its own, from its next start on.
+    pub fn believe(&mut self, clocks: &[FalseClock]) {
+        self.nodes.iter_mut().zip(clocks).for_each(|(node, clock)| node.clock = Some(clock.clone()));
+    }
+
     /// Starts all nodes.
     pub fn start_all(&mut self) {
         self.ids().into_iter().for_each(|id| self.restart(id));

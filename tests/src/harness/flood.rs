@@ -2,6 +2,7 @@
 //! answer.
 
 use super::load::Stops;
+use super::secret::connect;
 use baton_core::meta::ops::{GetXattr, SetXattr, XattrHow};
 use baton_core::meta::{Op, Query};
 use baton_core::session::{Command, ToMount, ToNode};
@@ -127,7 +128,7 @@ const VALUE: usize = 60_000;
 pub fn heedless(address: &str, ino: u64, sends: Sends, time: Duration) -> u64 {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        let mut client = MountClient::connect(format!("http://{address}")).await.expect("a node");
+        let mut client = MountClient::new(connect(address, Duration::from_secs(600)).await.expect("a node"));
         let (say, said) = mpsc::channel(1);
         let mut heard = client.session(ReceiverStream::new(said)).await.expect("a stream").into_inner();
         let hello = ToNode::Hello { session: None, client: "heedless:/".into(), nonce: 1 + ino, link: 1 };

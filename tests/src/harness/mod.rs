@@ -21,6 +21,7 @@ mod narrow;
 mod net;
 mod place;
 mod process;
+mod secret;
 mod shaken;
 mod shell;
 mod small_disk;
@@ -38,6 +39,7 @@ pub use narrow::Narrow;
 pub use net::Net;
 pub use place::Place;
 pub use process::Process;
+pub use secret::{operator, secret, secret_of};
 pub use shaken::Shaken;
 pub use shell::{Outcome, sh, sh_within, try_sh, with_baton};
 pub use small_disk::SmallDisk;
@@ -96,13 +98,13 @@ pub fn is_root() -> bool {
 
 /// Returns the `baton` command as a test calls it.
 pub fn baton() -> Command {
-    Command::new(under_test())
+    secret::with_secret(Command::new(under_test()))
 }
 
 /// Returns the same command in the network namespace of another process.
 fn baton_in(holder: Option<u32>) -> Command {
     let Some(holder) = holder else { return baton() };
-    let mut command = net::into(holder);
+    let mut command = secret::with_secret(net::into(holder));
     command.arg(under_test());
     command
 }

@@ -1,4 +1,5 @@
 use super::guardian;
+use super::secret::with_secret;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -14,10 +15,10 @@ pub struct Process {
 }
 
 impl Process {
-    pub fn start(name: &str, mut command: Command) -> Process {
+    pub fn start(name: &str, command: Command) -> Process {
         let log = guardian::log(name);
         let file = File::create(&log).expect("a log file");
-        let child = command
+        let child = with_secret(command)
             .stdin(Stdio::null())
             .stdout(file.try_clone().expect("a second handle"))
             .stderr(file)

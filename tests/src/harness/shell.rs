@@ -1,3 +1,4 @@
+use super::secret::with_secret;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::ffi::OsStr;
 use std::fs::File;
@@ -55,7 +56,7 @@ fn run(patience: Duration, folder: &Path, lines: &str) -> Result<Outcome, String
     let (mut out, mut err) = (output()?, output()?);
     let second = |file: &File| file.try_clone().map_err(|error| format!("no second handle: {error}"));
     let lines_there = format!("cd \"$1\"\n{lines}");
-    let mut child = Command::new("sh")
+    let mut child = with_secret(Command::new("sh"))
         // The shell changes to the folder by itself. A child that has not become `sh` yet holds everything that this
         // process has open. If the folder is on a mount that waits for its nodes, the child would wait there, and so
         // would everybody who reads one of these pipes to its end.

@@ -2,8 +2,8 @@
 
 use crate::commands::{admin, runtime, told};
 use crate::failure::Failure;
-use crate::interrupt;
 use crate::jobs::number_for;
+use crate::{credentials, interrupt};
 use baton_proto::connection::{self, Limits};
 use baton_proto::v1::compute_client::ComputeClient;
 use baton_proto::v1::{CancelRequest, FollowRequest, Job, JobCaller, JobNews, StatusRequest};
@@ -128,7 +128,9 @@ impl Following {
     }
 
     async fn hear_from(&mut self, node: &str, hear: Hear<'_>, last_word: &mut Instant) -> Result<(), Over> {
-        let mut client = ComputeClient::new(connection::connect(node, LIMITS).await.map_err(Over::Elsewhere)?);
+        let mut client = ComputeClient::new(
+            connection::connect(node, LIMITS, &credentials::mine()).await.map_err(|why| Over::Elsewhere(why.into()))?,
+        );
         let asked = match &self.which {
             Which::New(job) => client.submit(job.clone()).await,
             Which::Begun { number, .. } => {
@@ -184,7 +186,7 @@ impl Following {
         for node in &self.nodes {
             let request = CancelRequest { number, caller: Some(self.caller.clone()), forget: true, key };
             let forget = async {
-                let Ok(channel) = connection::connect(node, LIMITS).await else { return false };
+                let Ok(channel) = connection::connect(node, LIMITS, &credentials::mine()).await else { return false };
                 let answer = ComputeClient::new(channel).cancel(request).await;
                 answer.map_or_else(|status| status.code() == Code::NotFound, |_| true)
             };

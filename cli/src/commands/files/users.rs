@@ -6,8 +6,8 @@
 use crate::cluster::Connected;
 use crate::commands::{admin, leader, runtime, told};
 use crate::failure::Failure;
-use crate::interrupt;
 use crate::say::complain;
+use crate::{credentials, interrupt};
 use baton_core::types::{Ino, SessionId};
 use baton_fs_mount::tree::TreePath;
 use baton_proto::v1::{LockRow, LocksRequest, StatusRequest, UserRow, UsersRequest};
@@ -64,6 +64,10 @@ impl Users {
 
 /// Returns all users except the session `me`.
 pub(crate) fn find(addresses: &[String], ino: Ino, me: Option<SessionId>) -> Result<Users, Failure> {
+    // The node would log a refusal for each file that a guest reads.
+    if credentials::mine().is_guest() {
+        return Err(Failure::Refused("only an operator may see who uses a file: add --secret FILE".into()));
+    }
     runtime()?.block_on(async {
         let mut first = leader(addresses).await?;
         let status = first.status(StatusRequest {}).await.map_err(told)?.into_inner();

@@ -1,7 +1,9 @@
 pub(crate) mod helper;
 mod options;
 
-use crate::cluster::{Cluster, cannot};
+use super::access::accept;
+use crate::cluster::{Cluster, cannot, is_ready};
+use crate::credentials::{self, Told};
 use crate::failure::Failure;
 use crate::metrics::Page;
 use crate::say::{complain, say};
@@ -9,6 +11,8 @@ use crate::{background, guard, names, signals, systemd, web};
 use baton_fs_mount::fuse::{self, MountOptions, Root, Source};
 use baton_fs_mount::tree::{Tree, TreePath};
 use baton_fs_mount::{Calls, Client, ClientOptions, GrpcLink, GrpcOptions};
+use baton_proto::connection::is_socket;
+use baton_proto::keys::Invitation;
 use clap::Args;
 use options::Options;
 use std::ffi::OsString;
@@ -44,14 +48,17 @@ pub(crate) struct Mount {
     other: Option<OsString>,
     /// Mount options, separated by commas: allow_other, nonempty, ro, suid, dev; timeout=SECONDS (30) and hard or soft:
     /// after this time without an answer, a soft mount gives its programs ETIMEDOUT; a hard one (the default) logs that
-    /// and waits on; wait=SECONDS (15) for the first answer; noexec
+    /// and waits on; wait=SECONDS (15) for the first answer; noexec; secret=FILE, key=FILE, plaintext
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<String>,
+    /// Use this invitation from `baton invite` first. Later mounts find the key that it has admitted
+    #[arg(long, value_name = "INVITATION", conflicts_with_all = ["secret", "plaintext"])]
+    invitation: Option<Invitation>,
     /// Return when the mount is ready, and leave it running. The mount logs to the system's log (`journalctl -t baton`)
     #[arg(long)]
     background: bool,
     /// Print the line for /etc/fstab, and mount nothing
-    #[arg(long, conflicts_with_all = ["background", "log", "metrics"])]
+    #[arg(long, conflicts_with_all = ["background", "log", "metrics", "invitation"])]
     fstab: bool,
     /// Log to this file
     #[arg(long, value_name = "FILE")]
@@ -62,8 +69,8 @@ pub(crate) struct Mount {
 }
 
 impl Mount {
-    pub(crate) fn run(self) -> Result<(), Failure> {
-        let Options { mount: options, patience, wait } = Options::parse(&self.options)?;
+    pub(crate) fn run(self, keys: Told) -> Result<(), Failure> {
+        let Options { mount: options, patience, wait, keys: in_options } = Options::parse(&self.options)?;
         let (named, mountpoint) = sorted(self.one, self.other)?;
         if self.background && !background::is_child() {
             background::start(std::env::args_os().skip(1).collect())?.iter().for_each(|line| say!("{line}"));
@@ -77,8 +84,14 @@ impl Mount {
         let addresses = names::addresses(&addresses)?;
         if self.fstab {
             let dir = std::path::absolute(&mountpoint).map_err(Failure::io("find the mount point"))?;
-            say!("{}", helper::fstab_line(&source, &dir, &self.options));
+            let options: Vec<String> = self.options.into_iter().chain(options::naming(keys)).collect();
+            say!("{}", helper::fstab_line(&source, &dir, &options));
             return Ok(());
+        }
+        let keys = keys.or(in_options);
+        match &self.invitation {
+            Some(invitation) => accept(invitation, &addresses, &keys.key_file())?,
+            None => keys.load()?,
         }
         // From here on no signal ends this process while the kernel has a mount of it.
         let (tell, told) = channel();
@@ -86,14 +99,16 @@ impl Mount {
         let options = MountOptions { source, ..options };
         let mountpoint = fuse::prepare(Path::new(&mountpoint), &options)?;
         let client = Client::new(ClientOptions { client: names::client(&mountpoint), patience });
-        let grpc = GrpcOptions { addresses: addresses.clone(), cache_bytes: CACHE_BYTES };
+        let grpc =
+            GrpcOptions { addresses: addresses.clone(), credentials: credentials::mine(), cache_bytes: CACHE_BYTES };
         let link = GrpcLink::start(&client, grpc).map_err(Failure::io("start the connection's thread"))?;
         let serve_until_end = || {
             serve_metrics(&self.metrics, &client, &mountpoint)?;
             // The kernel gets the mount only after a node has answered. Until then no program can hang on it, and
             // nothing has to be cleaned up.
-            wait_for_node(&client, &addresses, wait, &told)?;
-            let options = MountOptions { root: root(&client, &folder)?, ..options };
+            wait_for_node(&client, &link, &addresses, wait, &told)?;
+            let read_only = options.read_only || client.rights().read_only;
+            let options = MountOptions { root: root(&client, &folder)?, read_only, ..options };
             let calls = Arc::new(Calls(client.clone()));
             let mounted = Arc::new(fuse::mount(calls, &mountpoint, &options, fuse_threads())?);
             // Only the automounter's process group may look at its mount point without waiting for the mount. So this
@@ -115,7 +130,10 @@ impl Mount {
 /// Returns the source, if one is named, and the directory. The two may be typed in either order.
 fn sorted(one: OsString, other: Option<OsString>) -> Result<(Option<String>, OsString), Failure> {
     let text = |word: &OsString| word.to_string_lossy().into_owned();
-    let is_source = |word| text(word).contains(':') && names::addresses(&Source::parse(&text(word)).addresses).is_ok();
+    let is_source = |word| {
+        (text(word).contains(':') || is_socket(&text(word)))
+            && names::addresses(&Source::parse(&text(word)).addresses).is_ok()
+    };
     match &other {
         Some(other) if is_source(other) && !is_source(&one) => Ok((Some(text(other)), one)),
         Some(other) => Ok((Some(text(&one)), other.clone())),
@@ -130,20 +148,20 @@ fn root(client: &Arc<Client>, folder: &str) -> Result<Root, Failure> {
     let path = TreePath::parse(format!("{folder}/").as_bytes());
     let path = path.map_err(|bad| Failure::Usage(format!("{folder}: {bad}")))?;
     if path.parts().is_empty() {
-        return Ok(Root::default());
+        return Ok(Root(client.rights().root));
     }
     Ok(Root(Tree::new(client.clone()).look(&path).map_err(cannot("mount", &path))?.ino))
 }
 
 fn wait_for_node(
     client: &Client,
+    link: &GrpcLink,
     addresses: &[String],
     wait: Duration,
     signalled: &Receiver<bool>,
 ) -> Result<(), Failure> {
-    const LOOK_EVERY: Duration = Duration::from_millis(20);
     let began = Instant::now();
-    while !client.wait_ready(LOOK_EVERY) {
+    while !is_ready(client, link)? {
         if signalled.try_recv().is_ok() {
             return Err(Failure::Failed("interrupted before a node answered; nothing was mounted".into()));
         }

@@ -1,8 +1,10 @@
 //! The options after `-o`, and in the fourth field of fstab.
 
+use crate::credentials::Told;
 use crate::failure::Failure;
 use baton_core::mount::Patience;
 use baton_fs_mount::fuse::MountOptions;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Options that are meant for mount(8) and systemd, or that change nothing: reading never sets a time, and every write
@@ -30,8 +32,8 @@ const IGNORED: [&str; 21] = [
     "dirsync",
     "default_permissions",
 ];
-const KNOWN: &str =
-    "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, exec, noexec, timeout=SECONDS, hard, soft, wait=SECONDS";
+const KNOWN: &str = "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, exec, noexec, timeout=SECONDS, hard, soft, wait=SECONDS, \
+     secret=FILE, key=FILE, plaintext";
 
 pub(super) struct Options {
     pub(super) mount: MountOptions,
@@ -39,12 +41,20 @@ pub(super) struct Options {
     pub(super) patience: Patience,
     /// The time for a first answer. After that, the mount is given up.
     pub(super) wait: Duration,
+    pub(super) keys: Told,
+}
+
+/// Returns the option that names these credentials.
+pub(super) fn naming(keys: Told) -> Option<String> {
+    let file = |name, file: Option<PathBuf>| Some(format!("{name}={}", std::path::absolute(file?).ok()?.display()));
+    file("secret", keys.secret).or(file("key", keys.key)).or(keys.plaintext.then(|| "plaintext".into()))
 }
 
 impl Options {
     /// Parses options. Of two that contradict each other, the later one counts.
     pub(super) fn parse(options: &[String]) -> Result<Options, Failure> {
         let (mut mount, mut patience, mut wait) = (MountOptions::default(), Patience::default(), 15);
+        let mut keys = Told::default();
         for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             let seconds = || match value.parse() {
@@ -60,6 +70,9 @@ impl Options {
                 ("exec" | "noexec", "") => mount.noexec = name == "noexec",
                 ("hard" | "soft", "") => patience.soft = name == "soft",
                 ("timeout", _) => patience.lasts = seconds()? * 1_000_000,
+                ("secret", file) => keys = Told { secret: Some(file.into()), ..Told::default() },
+                ("key", file) => keys = Told { key: Some(file.into()), ..Told::default() },
+                ("plaintext", "") => keys = Told { plaintext: true, ..Told::default() },
                 ("wait", _) => wait = seconds()?,
                 ("remount", "") => {
                     return Err(Failure::Usage("-o remount is not supported: unmount, and mount again".into()));
@@ -68,6 +81,6 @@ impl Options {
                 _ => return Err(Failure::Usage(format!("-o {option}: no such option; there are {KNOWN}"))),
             }
         }
-        Ok(Options { mount, patience, wait: Duration::from_secs(wait) })
+        Ok(Options { mount, patience, wait: Duration::from_secs(wait), keys })
     }
 }

@@ -1,17 +1,19 @@
 mod by_itself;
 
 use super::{bulk_runtime, page, sync};
+use crate::credentials::{self, Told};
 use crate::failure::Failure;
 use crate::metrics::{self, Page};
 use crate::say::say;
-use crate::{jobs, signals, systemd};
+use crate::{jobs, signals, sockets, systemd};
 use baton_core::node::Topology;
 use baton_core::types::{NodeId, Service, Services};
 use baton_node::config::{AWAY_AFTER, away_after, check_listed};
 use baton_node::discovery::announce;
-use baton_node::{ConfigFile, IpList, Links, NodeConfig, Share, Unplanned, topology};
+use baton_node::{ConfigFile, Entrances, IpList, Links, NodeConfig, Share, Unplanned, topology};
 use clap::Args;
 use std::collections::BTreeMap;
+use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
@@ -20,9 +22,10 @@ use std::time::Duration;
 ///
 /// On the first machine:
 ///
+///     baton secret new
 ///     baton node --new --data /var/lib/baton
 ///
-/// On each further one:
+/// On each further one, with a copy of that secret:
 ///
 ///     baton node --join --data /var/lib/baton
 ///
@@ -56,6 +59,10 @@ pub(crate) struct Node {
     /// of this machine that leads to them]
     #[arg(long, value_name = "ADDR", conflicts_with_all = ["id", "peers", "iplist", "config"])]
     advertise: Option<String>,
+    /// The unix socket for this machine's users, or `none` [default: $BATON_SOCKET, /run/baton/node.sock or
+    /// $XDG_RUNTIME_DIR/baton/node.sock]
+    #[arg(long, value_name = "PATH")]
+    socket: Option<String>,
     /// Do not announce this node on the local network. A node that listens only on loopback is never announced
     #[arg(long)]
     no_announce: bool,
@@ -99,13 +106,14 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn run(mut self) -> Result<(), Failure> {
+    pub(crate) fn run(mut self, keys: Told) -> Result<(), Failure> {
         let file = self.config.as_deref().map(ConfigFile::read).transpose()?;
         if let Some(settings) = file.as_ref().map(ConfigFile::unplanned).transpose()?.flatten() {
             self = self.with(settings);
         }
         let place = self.metrics.clone().or_else(|| file.as_ref()?.metrics());
         let (moved, shares) = (self.moved, self.shares(file.as_ref())?);
+        let socket = prepare_entrances(keys, self.socket.clone(), file.as_ref())?;
         let (config, listener) = if self.is_planned() {
             let config = self.config(file)?;
             let listener = baton_node::listen(&config.listen)?;
@@ -117,20 +125,29 @@ impl Node {
             baton_node::moved(&config.data)?;
         }
         let bulk = bulk_runtime()?;
-        let node = baton_node::start_on(listener, &config, Links::Grpc, bulk.handle().clone())?;
-        say!("node {} listens on {}", config.id, node.address());
+        let listens = listener.local_addr().map_err(Failure::io("find out where this node listens"))?;
+        let entrances = Entrances { port: Some(listener), socket, credentials: credentials::mine() };
+        let node = baton_node::start_on(entrances, &config, Links::Grpc, bulk.handle().clone())?;
+        say!("node {} listens on {}", config.id, listens);
         jobs::start(node.handle(), bulk.handle().clone(), &config.data, config.serves)?;
-        sync::share(&shares, node.address(), &config.data)?;
+        sync::share(&shares, listens, &config.data)?;
         let address = config.peers.get(&config.id).filter(|_| config.announce);
-        let announced = address.and_then(|at| announce(node.handle(), node.address(), at, bulk.handle()));
+        let announced = address.and_then(|at| announce(node.handle(), listens, at, bulk.handle()));
         let (handle, on) = (node.handle().clone(), bulk.handle().clone());
         let page = move || {
             let mut page = Page::default();
             metrics::of_node(&mut page, &handle, &on);
             page.text()
         };
-        let port = port_for_metrics(node.address().port(), &config);
-        page::serve(std::slice::from_ref(&node), bulk.handle(), place.as_deref(), port, page)?;
+        let port = port_for_metrics(listens.port(), &config);
+        page::serve(
+            std::slice::from_ref(&node),
+            vec![page::from_here(listens).to_string()],
+            bulk.handle(),
+            place.as_deref(),
+            port,
+            page,
+        )?;
         let (tell, told) = channel();
         signals::watch(tell, ())?;
         systemd::ready();
@@ -209,6 +226,27 @@ impl Node {
     fn away_after(&self) -> Duration {
         self.away_after.map_or(AWAY_AFTER, away_after)
     }
+}
+
+/// Loads the node's secret, and binds its socket. The command line counts before the file.
+fn prepare_entrances(
+    keys: Told,
+    socket: Option<String>,
+    file: Option<&ConfigFile>,
+) -> Result<Option<UnixListener>, Failure> {
+    let (secret, plaintext) = file.map(ConfigFile::credentials).transpose()?.unwrap_or_default();
+    keys.or(Told { secret, plaintext, key: None }).load()?;
+    if !credentials::mine().is_operator() {
+        let why = "a node needs its cluster's secret. Make one with `baton secret new` and copy it to every node, or name \
+                   it with --secret FILE (--plaintext lets everybody in who reaches the port)";
+        return Err(Failure::Usage(why.into()));
+    }
+    if credentials::mine().is_plaintext() {
+        tracing::warn!(
+            "this node runs with --plaintext: everybody who reaches its port may read and change everything"
+        );
+    }
+    sockets::of_node(socket.or_else(|| file?.socket()))
 }
 
 /// Returns the port after the node's own, or 0 (any port) if another node may be about to take that one on this

@@ -14,7 +14,7 @@
 mod files;
 mod site;
 
-pub(crate) use site::serve;
+pub(crate) use site::{from_here, serve};
 
 use super::{admin, runtime, told};
 use crate::cluster::Named;

@@ -39,13 +39,14 @@ struct Site {
 /// Serves the page of this process's nodes beside their metrics. [`web::serve`] explains `place` and `usual`.
 pub(crate) fn serve(
     nodes: &[Node],
+    addresses: Vec<String>,
     on: &Handle,
     place: Option<&str>,
     usual: u16,
     metrics: impl Fn() -> String + Send + Sync + 'static,
 ) -> Result<(), Failure> {
     let key = new_key().map_err(Failure::io("draw the page's key from /dev/urandom"))?;
-    let addresses: Vec<String> = nodes.iter().map(|node| from_here(node.address()).to_string()).collect();
+
     let observed = Mutex::new((Observer::new(addresses.clone()), None));
     let site = Site { node: nodes[0].handle().clone(), addresses, key, on: on.clone(), observed };
     if let Some(at) = web::serve(place, usual, metrics, move |request| site.answer(request))?.map(from_here) {
@@ -62,7 +63,7 @@ fn new_key() -> std::io::Result<u128> {
 }
 
 /// Returns the address at which this machine reaches one of its listeners.
-fn from_here(at: SocketAddr) -> SocketAddr {
+pub(crate) fn from_here(at: SocketAddr) -> SocketAddr {
     if at.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, at.port()).into() } else { at }
 }
 

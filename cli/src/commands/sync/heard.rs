@@ -2,6 +2,7 @@
 
 use super::plan::Side;
 use crate::commands::runtime;
+use crate::credentials;
 use crate::failure::Failure;
 use baton_core::meta::changes::{Change, Event, Path, What};
 use baton_fs_mount::tree::is_part;
@@ -59,7 +60,7 @@ pub(super) fn hear_there(
     let runtime = runtime()?;
     let hear = move || {
         runtime.block_on(async {
-            let begin = || Watch::new(addresses.clone(), &path, None);
+            let begin = || Watch::new(addresses.clone(), credentials::mine(), &path, None);
             let (mut watch, mut is_anew) = (begin(), true);
             loop {
                 let heard = match watch.next().await {
@@ -75,6 +76,10 @@ pub(super) fn hear_there(
                     Err(NotWatched::Missed(_)) => {
                         (watch, is_anew) = (begin(), true);
                         continue;
+                    }
+                    Err(NotWatched::Refused(why)) => {
+                        let _ended = tell.send(Heard::Over(Failure::Refused(why)));
+                        return;
                     }
                     Err(NotWatched::Ahead(why) | NotWatched::Unreachable(why)) => {
                         let _ended = tell.send(Heard::Over(Failure::Unreachable(why)));

@@ -30,7 +30,7 @@ use crate::commands::watch::bytes;
 use crate::failure::Failure;
 use crate::names;
 use crate::say::say;
-use crate::{commands, interrupt};
+use crate::{commands, credentials, interrupt};
 use baton_core::types::{Ino, Kind, SessionId};
 use baton_fs_mount::end_session;
 use baton_fs_mount::tree::TreePath;
@@ -145,7 +145,8 @@ impl SyncCommand {
         let whose = Whose { cluster: cluster_of(&connected)?, here: (root.clone(), id), there: (there.clone(), dir.0) };
         let (journal, past) = Journal::open(&self.state_file(&whose)?, &whose)?;
         if let Some((session, nonce)) = past.session {
-            let ended = end_session(&connected.addresses, (SessionId(session), nonce));
+            let me = credentials::mine();
+            let ended = end_session(&connected.addresses, &me, (SessionId(session), nonce));
             commands::runtime()?.block_on(ended).map_err(Failure::Unreachable)?;
         }
         let is_left = !journal.hidden().is_empty();

@@ -7,6 +7,7 @@ mod parts;
 
 use super::{leader, runtime};
 use crate::cluster::{Cluster, Connected, cannot};
+use crate::credentials;
 use crate::failure::Failure;
 use crate::say::complain;
 use baton_core::meta::changes::{Change, Position};
@@ -63,7 +64,7 @@ impl Watch {
         if let Some(after) = self.after {
             runtime()?.block_on(must_be_in_the_log(after, &at.addresses))?;
         }
-        let stream = Stream::new(at.addresses.clone(), &bytes(&path), self.after);
+        let stream = Stream::new(at.addresses.clone(), credentials::mine(), &bytes(&path), self.after);
         drop(at);
         runtime()?.block_on(self.follow(stream, &path))
     }
@@ -160,6 +161,7 @@ pub(crate) fn bytes(path: &TreePath) -> Vec<u8> {
 fn failure(why: NotWatched) -> Failure {
     match why {
         NotWatched::Missed(why) => Failure::Missed(why),
+        NotWatched::Refused(why) => Failure::Refused(why),
         NotWatched::Ahead(why) => Failure::Usage(why),
         NotWatched::Unreachable(why) => Failure::Unreachable(why),
     }

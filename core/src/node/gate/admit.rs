@@ -15,12 +15,13 @@
 
 use super::admission::{Admitted, Stage, Waiting};
 use super::{Answered, Gate, Here, Outbox, tell_recalls};
+use crate::limits::SESSION_WINDOW;
 use crate::meta::Fault;
 use crate::node::here::Connected;
 use crate::node::io::Conn;
 use crate::protocol::Item;
 use crate::session::Command;
-use crate::types::{Errno, Ino, Name, Object, SessionId};
+use crate::types::{Errno, Ino, Name, Object, Principal, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// If no command of a session was applied for this long, its admitted commands are sent to the leader again.
@@ -109,12 +110,12 @@ impl Gate {
 
     /// Takes a command of a mount on a node that does not lead. The node admits the command itself if it holds any of
     /// the objects that the command touches. Otherwise the command travels. `again`: the leader may have the command
-    /// already. `travels`: an earlier command of the session is on its way to the leader. Returns whether this one
-    /// travels too.
+    /// already. `travels`: an earlier command of the session is on its way to the leader. `answered`: the highest
+    /// number that is known to be answered. Returns whether this command travels too.
     pub(in crate::node) fn admit_or_pass_on(
         &mut self,
         command: Command,
-        (again, travels): (bool, bool),
+        (again, travels, answered): (bool, bool, u64),
         here: &Here,
         connected: &Connected,
         out: &mut Outbox,
@@ -122,8 +123,12 @@ impl Gate {
         let (session, number) = (command.session, command.number);
         if here.state.has_applied(session, number) {
             pass_on(command, here, out);
-        } else if self.admission.under_way.contains_key(&(session, number)) {
-            self.send_admitted(command, here, out);
+        } else if let Some(admitted) = self.admission.under_way.get(&(session, number)) {
+            // The tokens were taken for the first command with this number, whatever the mount sends now.
+            self.send_admitted(admitted.sent.as_ref().map_or(command, |(first, _)| first.clone()), here, out);
+        } else if here.state.access().owner(session) != Principal::Operator && !self.is_in_turn(&command, answered) {
+            pass_on(command, here, out);
+            return true;
         } else if self.admission.waiting.contains_key(&session)
             || !(again || travels || self.holds_nothing_of(&command, here))
         {
@@ -133,6 +138,15 @@ impl Gate {
             return true;
         }
         false
+    }
+
+    /// Whether a command follows the earlier ones without a gap, and within the window. Any other one could keep its
+    /// tokens and its memory for ever.
+    fn is_in_turn(&self, &Command { session, number, .. }: &Command, answered: u64) -> bool {
+        let before = number.saturating_sub(1);
+        let is_here =
+            self.admission.under_way.contains_key(&(session, before)) || self.admission.waits(session, before);
+        before <= answered || is_here && before - answered < SESSION_WINDOW as u64
     }
 
     fn holds_nothing_of(&self, command: &Command, here: &Here) -> bool {
@@ -267,13 +281,18 @@ impl Gate {
 
     /// Notes on the leader that another node has admitted this command. If the command also waits here, it no longer
     /// needs tokens of this node. Returns whether the command waits here.
-    pub(in crate::node) fn is_admitted_elsewhere(&mut self, session: SessionId, number: u64, here: &Here) -> bool {
+    pub(in crate::node) fn is_admitted_elsewhere(&mut self, command: &Command, here: &Here) -> bool {
+        let (session, number) = (command.session, command.number);
         let Some(mut list) = self.admission.waiting.remove(&session) else { return false };
         let found = list.iter_mut().find(|waiting| waiting.command.number == number);
         let waits = found.is_some();
         if let Some(waiting) = found {
             self.wants_nothing(waiting, here);
             waiting.stage = Stage::AdmittedElsewhere;
+            // A mount may have sent two commands with one number. The other node has the tokens only for its own.
+            if waiting.command.op != command.op {
+                waiting.deny = Some(Errno::EINVAL);
+            }
         }
         self.admission.waiting.insert(session, list);
         waits

@@ -3,10 +3,11 @@
 use super::questions::{Asker, Listing, Question};
 use super::{Gate, Here, Outbox};
 use crate::meta::Query;
-use crate::node::io::Conn;
+use crate::node::io::{Conn, Output};
+use crate::node::state::Denied;
 use crate::protocol::ToPeer;
 use crate::session::{Reply, ToMount};
-use crate::types::{Cred, Ino, NodeId};
+use crate::types::{Cred, Errno, Ino, NodeId, Principal};
 use crate::view::answer;
 
 /// A listing waits for tokens for at most this long.
@@ -23,7 +24,8 @@ impl Gate {
         out: &mut Outbox,
     ) {
         if here.leads() {
-            self.ask_leader(Question { asker: Asker::Mount { conn, id, keep }, cred, query }, here, out);
+            let who = here.principal(conn);
+            self.ask_leader(Question { asker: Asker::Mount { conn, id, keep }, who, cred, query }, here, out);
         } else {
             let until = here.mono() + TOKENS_WITHIN_US;
             self.answer_or_pass_on((conn, id, keep), (cred, query), until, here, out);
@@ -41,7 +43,9 @@ impl Gate {
         out: &mut Outbox,
     ) {
         let waits = matches!(&query, Query::ReadDir(list) if list.attrs) && here.mono() < until;
-        match self.answer_what_is_held(conn, (&cred, &query, keep), here, out) {
+        // Only the leader refuses, because the state here may lag.
+        let caller = here.state.asker(here.principal(conn), &cred, &query, &mut out.load).map_err(|_| None);
+        match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, &query, keep), here, out)) {
             Ok((reply, facts)) => out.tell(conn, ToMount::Answer { id, reply, facts }),
             Err(Some(lacks)) if waits => {
                 self.questions.listings.push(Listing { conn, id, cred, query, lacks, until });
@@ -59,7 +63,7 @@ impl Gate {
     fn ask_leader_for(&mut self, conn: Conn, here: &Here, out: &mut Outbox) {
         let Some(leader) = here.consensus.leader() else { return };
         while let Some((id, cred, query)) = self.questions.next_of(conn, here.mono()) {
-            out.send(leader, ToPeer::Ask { id, cred, query });
+            out.send(leader, ToPeer::Ask { who: here.principal(conn), id, cred, query });
         }
     }
 
@@ -80,14 +84,14 @@ impl Gate {
 
     pub(in crate::node) fn ask_from_peer(
         &mut self,
-        (from, id): (NodeId, u64),
+        (from, id, who): (NodeId, u64, Principal),
         cred: Cred,
         query: Query,
         here: &Here,
         out: &mut Outbox,
     ) {
         if here.leads() {
-            self.ask_leader(Question { asker: Asker::Peer(from, id), cred, query }, here, out);
+            self.ask_leader(Question { asker: Asker::Peer(from, id), who, cred, query }, here, out);
         } else {
             out.send(from, ToPeer::Answer { id, reply: None });
         }
@@ -137,14 +141,22 @@ impl Gate {
     }
 
     fn answer(&mut self, question: &Question, here: &Here, out: &mut Outbox) {
-        let Question { asker, cred, query } = question;
-        if let Asker::Mount { conn, id, keep: true } = *asker {
-            let (reply, facts) = self.answer_with_copies(conn, (cred, query), here, out);
-            return out.tell(conn, ToMount::Answer { id, reply, facts });
-        }
-        let reply = answer(&here.state.read(), cred, query, &mut out.load.keys);
+        let Question { asker, who, cred, query } = question;
+        let (reply, facts) = match (here.state.asker(*who, cred, query, &mut out.load), *asker) {
+            (Ok(cred), Asker::Mount { conn, keep: true, .. }) => {
+                self.answer_with_copies(conn, (&cred, query), here, out)
+            }
+            (Ok(cred), _) => (answer(&here.state.read(), &cred, query, &mut out.load.keys), Vec::new()),
+            (Err(Denied::Removed), _) => return,
+            (Err(Denied::With(errno)), _) => {
+                if errno != Errno::ESTALE {
+                    out.push(Output::Refused { who: *who, what: query.name() });
+                }
+                (Reply::Failed(errno), Vec::new())
+            }
+        };
         match *asker {
-            Asker::Mount { conn, id, .. } => out.tell(conn, ToMount::Answer { id, reply, facts: Vec::new() }),
+            Asker::Mount { conn, id, .. } => out.tell(conn, ToMount::Answer { id, reply, facts }),
             Asker::Peer(node, id) => out.send(node, ToPeer::Answer { id, reply: Some(reply) }),
         }
     }

@@ -109,6 +109,10 @@ impl Gate {
             let Some(at) = out.reply_to(conn, number) else { continue };
             let mut facts = facts_of(&*here.state.read(), &touched).unwrap_or_default();
             facts.retain(|fact| here.leads() || self.tokens.holds(fact.object.ino()));
+            // Another command with the same number may have been applied in the place of the one that was admitted here.
+            if !touched.iter().all(|object| here.state.may_see(here.principal(conn), object, &mut out.load)) {
+                continue;
+            }
             let facts = self.lend(conn, facts, CopyUse::Saves, here);
             if !facts.is_empty() {
                 out.copies_before(at, conn, number, facts);

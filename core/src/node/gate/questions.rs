@@ -2,7 +2,7 @@
 
 use crate::meta::Query;
 use crate::node::io::Conn;
-use crate::types::{Cred, Ino, NodeId};
+use crate::types::{Cred, Ino, NodeId, Principal};
 use std::collections::{BTreeMap, VecDeque};
 
 /// After this long without an answer, a question that was passed to the leader counts as lost.
@@ -55,6 +55,7 @@ struct Asked {
 
 pub(in crate::node) struct Question {
     pub(in crate::node) asker: Asker,
+    pub(in crate::node) who: Principal,
     pub(in crate::node) cred: Cred,
     pub(in crate::node) query: Query,
 }

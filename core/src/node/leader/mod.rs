@@ -33,7 +33,7 @@ use crate::limits::SESSION_LEASE_MS;
 use crate::meta::{Fault, Key, Op, Store};
 use crate::protocol::{Item, ToPeer, TreeId, Walked};
 use crate::session::Reply;
-use crate::types::{Fetching, Ino, NodeId, SessionId, SliceId, Stamp};
+use crate::types::{AccessChange, AccessOrder, Fetching, Ino, NodeId, SessionId, SliceId, Stamp};
 use drain::Drain;
 use members::Changing;
 use merging::Merging;
@@ -67,6 +67,8 @@ pub(super) struct Leader {
     /// Followers that should fetch a snapshot, and when it was last offered to them.
     snapshots: BTreeMap<u64, u64>,
     last_beat: u64,
+    /// The earliest time at which guests are expired again.
+    next_expiry: u64,
     seats: Seats,
     orphans: Orphans,
     reaping: Reaping,
@@ -94,6 +96,7 @@ impl Leader {
             late: Vec::new(),
             snapshots: BTreeMap::new(),
             last_beat: 0,
+            next_expiry: 0,
             seats: Seats::default(),
             orphans: Orphans::new(term),
             reaping: Reaping::new(),
@@ -183,6 +186,7 @@ impl Leader {
         self.reaping.tick(here).into_iter().for_each(|op| self.queue.push(Item::Own(op)));
         self.tick_version(here);
         self.tick_members(here);
+        self.expire_guests(here);
         let order = self.merging.tick(self.queue.own_waits(), here);
         order.into_iter().for_each(|order| out.push(Output::Merge(order)));
         if here.is_settled() && !self.queue.own_waits() {
@@ -251,6 +255,20 @@ impl Leader {
         }
     }
 
+    pub(super) fn change_access(&mut self, order: AccessOrder, here: &Here) {
+        self.queue.push(Item::Access { order, now: here.now.real.secs });
+    }
+
+    /// Has the guests removed whose end has come.
+    fn expire_guests(&mut self, here: &Here) {
+        const AGAIN_US: u64 = 1_000_000;
+        let list = here.state.access();
+        if here.mono() >= self.next_expiry && list.find(|guest| guest.has_ended(here.now.real.secs)).is_some() {
+            self.next_expiry = here.mono() + AGAIN_US;
+            self.change_access(AccessOrder { request: 0, revision: list.revision, change: AccessChange::Expire }, here);
+        }
+    }
+
     fn expire_sessions(&mut self, now: u64) {
         let deadline = now.saturating_sub(SESSION_LEASE_MS * 1000);
         let over: Vec<SessionId> = self.heard.iter().filter(|(_, at)| **at < deadline).map(|(id, _)| *id).collect();
@@ -309,7 +327,8 @@ impl Leader {
     pub(super) fn hears(&mut self, from: NodeId, message: ToPeer, tree: &Tree, here: &Here) {
         match message {
             ToPeer::Parted { tree: id, neighbour } if id == tree.id => self.seats.part(from, neighbour, here.mono()),
-            ToPeer::OpenSession { client, nonce } => self.queue.push(Item::OpenSession { client, nonce }),
+            ToPeer::OpenSession { who, client, nonce } => self.queue.push(Item::open_session(who, client, nonce)),
+            ToPeer::Access(order) => self.change_access(order, here),
             // The report of a new replica counts only if the node has not restarted since, because it may have lost its
             // disk.
             ToPeer::Replicated { slice, instead_of, incarnation }

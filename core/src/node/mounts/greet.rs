@@ -2,9 +2,9 @@
 
 use super::{Attached, Mounts};
 use crate::node::here::Here;
-use crate::node::io::Conn;
+use crate::node::io::{Conn, Output};
 use crate::node::outbox::Outbox;
-use crate::protocol::ToPeer;
+use crate::protocol::{Item, ToPeer};
 use crate::session::ToMount;
 use crate::types::SessionId;
 
@@ -16,8 +16,8 @@ const GREET_AGAIN_US: u64 = 500_000;
 pub(in crate::node) struct Greeted {
     /// The sessions whose mounts have just been welcomed.
     pub(in crate::node) sessions: Vec<SessionId>,
-    /// The mounts that need a session: their names and nonces.
-    pub(in crate::node) without: Vec<(String, u64)>,
+    /// The items that open sessions for the mounts that have none.
+    pub(in crate::node) without: Vec<Item>,
 }
 
 impl Mounts {
@@ -45,10 +45,10 @@ impl Mounts {
     pub(in crate::node) fn ask_for_sessions(&mut self, here: &Here, greeted: &mut Greeted, out: &mut Outbox) {
         let now = here.mono();
         let mut due = Vec::new();
-        for attached in self.conns.values_mut() {
+        for (conn, attached) in &mut self.conns {
             let (asked, message) = match attached {
                 Attached::Opening { client, nonce, asked } => {
-                    (asked, ToPeer::OpenSession { client: client.clone(), nonce: *nonce })
+                    (asked, ToPeer::OpenSession { who: here.principal(*conn), client: client.clone(), nonce: *nonce })
                 }
                 Attached::Claiming { session, asked, need: None, .. } => (asked, ToPeer::Claim(*session)),
                 _ => continue,
@@ -60,7 +60,9 @@ impl Mounts {
         }
         for message in due {
             match (message, here.consensus.other_leader()) {
-                (ToPeer::OpenSession { client, nonce }, _) if here.leads() => greeted.without.push((client, nonce)),
+                (ToPeer::OpenSession { who, client, nonce }, _) if here.leads() => {
+                    greeted.without.push(Item::open_session(who, client, nonce))
+                }
                 (message, Some(leader)) => out.send(leader, message),
                 _ => {}
             }
@@ -90,7 +92,8 @@ impl Mounts {
         out: &mut Outbox,
     ) {
         let waiting = |a: &Attached| matches!(a, Attached::Opening { nonce: n, .. } if *n == nonce);
-        let conns: Vec<Conn> = self.conns.iter().filter(|(_, a)| waiting(a)).map(|(c, _)| *c).collect();
+        let conns: Vec<Conn> =
+            self.conns.iter().filter(|(c, a)| waiting(a) && here.owns(**c, session)).map(|(c, _)| *c).collect();
         for conn in conns {
             self.welcome(conn, session, here, greeted, out);
         }
@@ -122,8 +125,12 @@ impl Mounts {
         let claims: Vec<(Conn, SessionId, u64, bool)> = claims.collect();
         for (conn, session, nonce, is_sure) in claims {
             let known = here.state.sessions().get(&session).map(|known| known.nonce);
+            let is_own = here.owns(conn, session);
+            if known.is_some() && !is_own {
+                out.push(Output::Refused { who: here.principal(conn), what: "a foreign session" });
+            }
             // A different nonce means a different session: one with the same number in another cluster.
-            if known == Some(nonce) {
+            if known == Some(nonce) && is_own {
                 self.welcome(conn, session, here, greeted, out);
             } else if is_sure || known.is_some() {
                 self.conns.remove(&conn);

@@ -112,14 +112,15 @@ impl Mounts {
         let answered = self.answered_up_to(conn, session, here);
         // Only nodes that do not lead believe a mount that says how much was answered, because they may lag.
         let acked = |command: &Command| if here.leads() { 0 } else { command.acked.min(command.number) };
-        let in_window = |command: &Command| command.number <= answered.max(acked(command)) + SESSION_WINDOW as u64;
+        let in_window =
+            |command: &Command| command.number <= answered.max(acked(command)).saturating_add(SESSION_WINDOW as u64);
         let commands = commands.into_iter().filter(|c| c.session == session && in_window(c)).collect();
         Some((commands, self.again.remove(&session)))
     }
 
     /// Returns the highest number that is known to be answered. The leader may have answered commands that this node
     /// has not applied yet.
-    fn answered_up_to(&self, conn: Conn, session: SessionId, here: &Here) -> u64 {
+    pub(super) fn answered_up_to(&self, conn: Conn, session: SessionId, here: &Here) -> u64 {
         let answered = match self.conns.get(&conn) {
             Some(Attached::Open { answered, .. }) => *answered,
             _ => 0,

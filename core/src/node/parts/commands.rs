@@ -28,7 +28,7 @@ impl Parts {
             // them.
             for command in commands {
                 let (session, number) = (command.session, command.number);
-                let before = (again, self.mounts.travels(session));
+                let before = (again, self.mounts.travels(session), self.mounts.answered_up_to(conn, session, here));
                 if self.gate.admit_or_pass_on(command, before, here, self.mounts.connected(), out) {
                     self.mounts.begins_to_travel(session, number);
                 }
@@ -74,7 +74,7 @@ impl Parts {
                 }
             }
             Taken::Early => self.again(id, out),
-            Taken::Again if admitted && self.gate.is_admitted_elsewhere(id, number, here) => {}
+            Taken::Again if admitted && self.gate.is_admitted_elsewhere(&command, here) => {}
             // The command is in the log already, and its reply will come; or it was applied, and its reply is here.
             Taken::Again => {
                 if let Order::Again(reply) = session.order(number) {

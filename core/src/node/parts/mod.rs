@@ -74,6 +74,15 @@ impl Parts {
                 let session = self.mounts.lost(conn);
                 self.session_left(session, here);
                 self.gate.mount_lost(conn);
+                here.principals.remove(&conn);
+            }
+            Input::MountIs(conn, who) => _ = here.principals.insert(conn, who),
+            Input::Access(order) => {
+                if let Some(leader) = &mut self.leader {
+                    leader.change_access(order, here);
+                } else if let Some(leader) = consensus.leader() {
+                    out.send(leader, ToPeer::Access(order));
+                }
             }
             Input::Persisted(number) => {
                 consensus.persisted(number, applied, out);

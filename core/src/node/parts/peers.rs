@@ -55,7 +55,7 @@ impl Parts {
             }
             ToPeer::EndSession(session) => self.end_session(session, here, out),
             ToPeer::Spaces(spaces) => here.spaces_came(from, spaces),
-            ToPeer::Ask { id, cred, query } => self.gate.ask_from_peer((from, id), cred, query, here, out),
+            ToPeer::Ask { who, id, cred, query } => self.gate.ask_from_peer((from, id, who), cred, query, here, out),
             ToPeer::Answer { id, reply } => {
                 if let Some(conn) = self.gate.leader_answered(id, reply, here, out) {
                     self.mounts.again_at(conn, out);

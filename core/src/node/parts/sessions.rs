@@ -74,7 +74,7 @@ impl Parts {
     pub(super) fn greeted(&mut self, Greeted { sessions, without }: Greeted, here: &Here) {
         sessions.into_iter().for_each(|session| self.hears_from(session, here));
         if let Some(leader) = &mut self.leader {
-            without.into_iter().for_each(|(client, nonce)| leader.push(Item::OpenSession { client, nonce }));
+            without.into_iter().for_each(|item| leader.push(item));
         }
     }
 

@@ -11,7 +11,9 @@ use crate::node::load::Load;
 use crate::protocol::Item;
 use crate::replicas::{list_replica, spare_replica};
 use crate::session::{Command, Order, Reply, Session};
-use crate::types::{ClusterId, Cred, Errno, MemberChange, Members, NodeId, Owner, Rule, SessionId, SliceId, Stamp};
+use crate::types::{
+    ClusterId, Cred, Errno, MemberChange, Members, NodeId, Owner, Principal, Rule, SessionId, SliceId, Stamp,
+};
 use crate::view::listed;
 use std::collections::BTreeMap;
 
@@ -22,7 +24,11 @@ impl State {
             Item::Form { cluster, owner } => self.form(entry.written_by, entry.stamp, (cluster, owner)),
             Item::Raise(version) => self.raise(version),
             Item::Founders(members) => self.found(members),
-            Item::OpenSession { client, nonce } => self.open_session(entry.stamp, client, nonce),
+            Item::OpenSession { client, nonce } => self.open_session(entry.stamp, Principal::Operator, client, nonce),
+            Item::OpenSessionOf { who, client, nonce } => self.open_session(entry.stamp, who, client, nonce),
+            Item::Access { order, now } => {
+                self.change_access(entry.at.0, order, now).into_iter().for_each(|session| self.end_session(session));
+            }
             Item::EndSession(session) => self.end_session(session),
             Item::Members { request, change } => self.change_members(request, &change),
             Item::DropSpare(id) => self.change_replicas(id, None, load, |members, info, rule| {
@@ -95,15 +101,19 @@ impl State {
         self.does(Output::Cluster(cluster));
     }
 
-    fn open_session(&mut self, stamp: Stamp, client: String, nonce: u64) {
-        let known = self.sessions.iter().find(|(_, s)| s.nonce == nonce && s.client == client).map(|(id, _)| *id);
+    fn open_session(&mut self, stamp: Stamp, who: Principal, client: String, nonce: u64) {
+        let list = self.access();
+        let mut own = self.sessions.iter().filter(|(id, _)| list.owner(**id) == who);
+        let known = own.find(|(_, s)| s.nonce == nonce && s.client == client).map(|(id, _)| *id);
         let session = match known {
             Some(id) => id, // the greeting came twice
+            None if !list.may_open_session(who) => return self.does(Output::Refused { who, what: "one more session" }),
             None => {
                 let Some(id) = self.next_session() else { return };
                 let session = Session::new(client, nonce, stamp);
                 self.keep(BTreeMap::from([(Key::Session(id), Some(Value::Session(session.clone())))]));
                 self.sessions.insert(id, session);
+                self.set_owner(id, who);
                 id
             }
         };
@@ -125,6 +135,7 @@ impl State {
     /// Ends a session. This also completes an earlier end that left some of the session's locks.
     fn end_session(&mut self, id: SessionId) {
         self.sessions.remove(&id);
+        self.set_owner(id, Principal::Operator);
         let view = self.shared.read();
         let mut txn = Txn::new(&*view, Stamp::default());
         txn.delete(Key::Session(id));
@@ -146,7 +157,7 @@ impl State {
         deny: Option<Errno>,
         load: &mut Load,
     ) -> Outcome {
-        let Command { session: id, number, acked, cred, op } = command;
+        let Command { session: id, number, acked, mut cred, mut op } = command;
         match self.sessions.get(&id).map(|session| session.order(number)) {
             Some(Order::Next) => {}
             Some(Order::Again(reply)) => return Outcome::Known(reply.clone()),
@@ -155,16 +166,18 @@ impl State {
             None => return Outcome::Gone,
         }
         *self.counts.entry(op.name()).or_default() += 1;
-        let reply = match deny {
+        let refused = self.confine(id, &mut cred, &mut op, load);
+        let reply = match refused.or(deny) {
             Some(errno) => Reply::Failed(errno),
             None => self.run((entry.stamp, Some(id)), &cred, &op, load),
         };
+        let acked = self.taken_for_acked(id, number, acked);
         if let Some(session) = self.sessions.get_mut(&id) {
             session.record(reply.clone(), acked);
         }
         entry.touched.insert(id);
-        // After commands that change only bytes, the kernel asks nothing.
-        let is_asked_about = !op.names().is_empty() || matches!(op, Op::SetAttr(_));
+        // After commands that change only bytes, the kernel asks nothing. A refusal must bring no copies.
+        let is_asked_about = refused.is_none() && (!op.names().is_empty() || matches!(op, Op::SetAttr(_)));
         Outcome::Applied { reply, is_asked_about }
     }
 

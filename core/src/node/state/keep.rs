@@ -2,7 +2,7 @@
 
 use super::{Effect, State};
 use crate::meta::locks::WaitingLock;
-use crate::meta::{Content, Key, Op, Step, Stop, Store, Txn, Value};
+use crate::meta::{Content, Key, Op, Step, Stop, Store, Txn, Value, index_older_names};
 use crate::node::io::Output;
 use crate::node::load::Load;
 use crate::session::Reply;
@@ -21,10 +21,16 @@ impl State {
         let view = self.shared.read();
         let mut txn = Txn::new(&*view, stamp);
         (txn.session, txn.extents_at_once) = (session, self.extents_at_once);
-        let outcome = op.run(&mut txn, cred);
+        let mut outcome = op.run(&mut txn, cred);
         load.keys += txn.keys();
         load.heaviest = load.heaviest.max(txn.keys());
-        let changes = txn.into_changes();
+        let mut changes = txn.into_changes();
+        if outcome.is_ok()
+            && self.knows_guests()
+            && let Err(fault) = index_older_names(&*view, op, &mut changes)
+        {
+            outcome = Err(fault.into());
+        }
         let events = match (&outcome, session) {
             (Ok(_), Some(_)) => self.watching.finder.find(&*view, op, &changes),
             _ => Ok(Vec::new()),

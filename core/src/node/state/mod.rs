@@ -13,6 +13,7 @@
 mod apply;
 mod effects;
 mod freezing;
+mod guests;
 mod items;
 mod keep;
 mod store;
@@ -20,6 +21,7 @@ mod version;
 mod watching;
 
 pub(super) use effects::{Effect, Outcome, Waste};
+pub(super) use guests::Denied;
 pub(super) use store::STORE_AT;
 pub use version::{in_force, spoken_in_force};
 
@@ -110,7 +112,12 @@ impl State {
         let (from, to) = (Key::Session(SessionId(0)), Key::Session(SessionId(u64::MAX)));
         let sessions = view.range(&from, &to, usize::MAX).map_err(unreadable)?;
         let listed = listed(&*view).map_err(unreadable)?;
+        let access = match view.get(&Key::Access).map_err(unreadable)? {
+            Some(Value::Access(list)) => list,
+            _ => Arc::default(),
+        };
         drop(view);
+        self.write().access = access;
         self.is_in_force(version);
         if let Some(Value::Volume(volume)) = volume {
             self.cluster = Some(volume.cluster).filter(|c| c.0 != 0);

@@ -8,7 +8,7 @@ use crate::peers::identity::Identity;
 use baton_core::node::Input;
 use baton_core::protocol::ToPeer;
 use baton_core::types::NodeId;
-use baton_proto::connection::{self, Limits};
+use baton_proto::connection::{self, Limits, NotConnected};
 use baton_proto::v1::peers_client::PeersClient;
 use baton_proto::{MESSAGE_MAX, PeerFrame, PeerHello, PeerRefusal, Refusal, v1};
 use std::time::{Duration, Instant};
@@ -114,7 +114,11 @@ impl Dialler {
 
     /// Greets the peer. Returns its answer and the streams.
     async fn greet(&mut self, address: &str, hello: PeerHello) -> Result<Greeted, String> {
-        let channel = connection::connect(address, LIMITS).await?;
+        let channel =
+            connection::connect(address, LIMITS, &self.identity.credentials).await.map_err(|why| match why {
+                NotConnected::Refused(why) => self.complain(why),
+                NotConnected::Unreachable(why) => why,
+            })?;
         let mut client = PeersClient::new(channel).max_encoding_message_size(MESSAGE_MAX);
         let (frames, outgoing) = mpsc::channel::<v1::PeerFrame>(FRAMES_MAX);
         frames.send(PeerFrame::Hello(hello).into()).await.map_err(|e| e.to_string())?;
@@ -160,7 +164,7 @@ impl Dialler {
 
     fn not_let_in(&mut self, why: &tonic::Status) -> String {
         match why.code() {
-            tonic::Code::PermissionDenied => {
+            tonic::Code::PermissionDenied | tonic::Code::Unauthenticated => {
                 let why = format!("node {} refuses this node: {}", self.peer, why.message());
                 let since = self.refused_since.get_or_insert_with(Instant::now);
                 if since.elapsed() >= HEARD_OF_WITHIN { self.complain(why) } else { why }

@@ -66,7 +66,7 @@ impl GrpcPeers {
     }
 
     fn bulk_to(&self, peer: NodeId) -> Option<Channel> {
-        unpoisoned(self.ways.read()).get(&peer)?.bulk(&self.bulk)
+        unpoisoned(self.ways.read()).get(&peer)?.bulk(&self.bulk, &self.identity.credentials)
     }
 }
 

@@ -57,7 +57,7 @@ mod tests {
         let giver = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = giver.local_addr().unwrap().to_string();
         let _silent = tokio::spawn(async move { giver.accept().await });
-        let channel = connection::connect_lazily(&address, LIMITS).unwrap();
+        let channel = connection::connect_lazily(&address, LIMITS, &connection::Credentials::plaintext()).unwrap();
         let request = SnapshotRequest { cluster: ClusterId(1), node: NodeId(2), index: 1 };
         let (tell, _told) = sync_channel(1);
         let fetched = fetch_snapshot(channel, request, &tell, Duration::from_millis(50)).await;

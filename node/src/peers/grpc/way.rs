@@ -5,7 +5,7 @@ use crate::peers::identity::Identity;
 use crate::unpoisoned::unpoisoned;
 use baton_core::protocol::ToPeer;
 use baton_core::types::NodeId;
-use baton_proto::connection;
+use baton_proto::connection::{self, Credentials};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{Semaphore, mpsc};
 use tonic::transport::Channel;
@@ -46,12 +46,12 @@ impl Way {
     }
 
     /// Returns the connection for slices and snapshots. Its background task runs on this runtime.
-    pub(super) fn bulk(&self, runtime: &tokio::runtime::Handle) -> Option<Channel> {
+    pub(super) fn bulk(&self, runtime: &tokio::runtime::Handle, me: &Credentials) -> Option<Channel> {
         let address = self.addresses.now();
         let mut bulk = unpoisoned(self.bulk.lock());
         if bulk.as_ref().is_none_or(|(at, _)| *at != address) {
             let _entered = runtime.enter(); // the connection's background task belongs there too
-            let channel = connection::connect_lazily(&address, LIMITS).ok()?;
+            let channel = connection::connect_lazily(&address, LIMITS, me).ok()?;
             *bulk = Some((address, channel));
         }
         bulk.as_ref().map(|(_, channel)| channel.clone())

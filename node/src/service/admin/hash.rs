@@ -4,7 +4,7 @@ use baton_core::meta::{Fault, Key, Store, encode_key, encode_value};
 pub(super) fn hash(state: &dyn Store) -> Result<u32, Fault> {
     const STEP: usize = 4_096;
     let (mut hash, mut from) = (0, Key::Volume);
-    for key in [Key::Members, Key::Version, Key::Rules] {
+    for key in [Key::Members, Key::Version, Key::Rules, Key::Access] {
         let value = state.get(&key)?.and_then(|value| encode_value(&value).ok());
         hash = crc32c::crc32c_append(hash, &value.unwrap_or_default());
     }

@@ -7,6 +7,7 @@ mod rules;
 mod status;
 mod versions;
 
+use super::door::Caller;
 use crate::config::check_address;
 use crate::events::{Event, NotBroken, NotChanged, NotFrozen, User};
 use crate::handle::NodeHandle;
@@ -16,6 +17,7 @@ use baton_core::meta::{Fault, Stop, check};
 use baton_core::node::Input;
 use baton_core::protocol::Speaks;
 use baton_core::types::{Ino, Member, MemberChange, NodeId, SessionId, SliceId};
+use baton_proto::connection::is_socket;
 use baton_proto::v1::{self, admin_server::Admin};
 use hash::hash;
 use rows::{copy_row, lock_list, lock_row, token_row};
@@ -34,9 +36,21 @@ pub(crate) struct AdminService {
 
 #[tonic::async_trait]
 impl Admin for AdminService {
-    async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
+    async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let status = self.node.status().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
-        Ok(Response::new(self.about.reply(&self.node, &status)))
+        let mut reply = self.about.reply(&self.node, &status);
+        if !caller.standing()?.1.reads_all() {
+            // Both name other people's machines and paths.
+            reply.mounts.clear();
+            reply.health.truncate(1);
+            reply.health.fill("something needs attention; an operator's `baton status` shows what".into());
+        }
+        if !caller.is_at_socket {
+            // On another machine, the path of a socket could lead to another cluster.
+            reply.nodes.iter_mut().filter(|node| is_socket(&node.address)).for_each(|node| node.address.clear());
+        }
+        Ok(Response::new(reply))
     }
 
     async fn activity(&self, _: Request<v1::ActivityRequest>) -> Result<Response<v1::ActivityReply>, Status> {

@@ -296,11 +296,12 @@ pub(crate) fn to_peer() -> impl Strategy<Value = ToPeer> {
         1 => (tree(), node()).prop_map(|(tree, neighbour)| ToPeer::Parted { tree, neighbour }),
         1 => (tree(), any::<u64>()).prop_map(|(tree, sent)| ToPeer::RenewNode { tree, sent }),
         1 => (tree(), any::<[u64; 2]>()).prop_map(|(tree, [sent, lasts])| ToPeer::NodeLease { tree, sent, lasts }),
-        1 => (client(), any::<u64>()).prop_map(|(client, nonce)| ToPeer::OpenSession { client, nonce }),
+        1 => (principal(), client(), any::<u64>()).prop_map(|(who, client, nonce)| ToPeer::OpenSession { who, client, nonce }),
         1 => session().prop_map(ToPeer::EndSession),
         1 => session().prop_map(ToPeer::Claim),
         1 => (session(), any::<u64>()).prop_map(|(session, applied)| ToPeer::Claimed { session, applied }),
-        1 => (any::<u64>(), cred(), query()).prop_map(|(id, cred, query)| ToPeer::Ask { id, cred, query }),
+        1 => (principal(), any::<u64>(), cred(), query()).prop_map(|(who, id, cred, query)| ToPeer::Ask { who, id, cred, query }),
+        1 => access_order().prop_map(ToPeer::Access),
         1 => (any::<u64>(), option::of(reply())).prop_map(|(id, reply)| ToPeer::Answer { id, reply }),
         3 => vec((session(), any::<u64>(), reply()), 0..5).prop_map(ToPeer::Replies),
         1 => sessions().prop_map(ToPeer::Again),
@@ -386,4 +387,30 @@ pub(crate) fn slice_failure() -> impl Strategy<Value = SliceFailure> {
     use SliceProblem::*;
     (prop::sample::select(vec![Missing, Damaged, Full, Refused]), ".{0,50}")
         .prop_map(|(problem, detail)| SliceFailure { problem, detail })
+}
+
+fn principal() -> impl Strategy<Value = Principal> {
+    prop_oneof![
+        Just(Principal::Operator),
+        (1..u64::MAX).prop_map(|id| Principal::Guest(GuestId(id))),
+        any::<(u32, u32)>().prop_map(|(uid, gid)| Principal::User { uid, gid }),
+    ]
+}
+
+pub(crate) fn access_order() -> impl Strategy<Value = AccessOrder> {
+    let rights = any::<(bool, Option<i64>, u32, u32)>().prop_map(|(read_only, until, uid, gid)| {
+        let squash = [Squash::None, Squash::Root, Squash::All(Owner { uid, gid })][uid as usize % 3];
+        Rights { read_only, until, squash, ..Rights::USUAL }
+    });
+    (0..5, "[a-z]{1,20}", rights, any::<([u8; 32], [u8; 32], u64, u64)>()).prop_map(|(kind, name, rights, rest)| {
+        let (ticket, key, request, revision) = rest;
+        let change = match kind {
+            0 => AccessChange::Invite(Invite { name, rights, by: "me".into(), ticket, within: 60 }),
+            1 => AccessChange::Admit { ticket, key },
+            2 => AccessChange::Set { name, rights },
+            3 => AccessChange::Remove { name },
+            _ => AccessChange::Expire,
+        };
+        AccessOrder { request, revision, change }
+    })
 }

@@ -1,7 +1,7 @@
 //! Files without a mount, as a person uses them: the built binary against real nodes. The letter and the number in a
 //! test's name are those of the requirement that it shows.
 
-use baton_tests::harness::{Cluster, Mount, Place, baton, eventually, is_root, need_fuse, number_from_env};
+use baton_tests::harness::{Cluster, Mount, Place, baton, eventually, is_root, need_fuse, number_from_env, secret_of};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -238,8 +238,9 @@ fn a_user_fetches_the_readable_files_of_a_folder_and_hears_of_the_rest() {
     for (groups, may) in [("--clear-groups", "604 644"), ("--groups 0", "640 644")] {
         let line = format!(
             "rm -rf got; mkdir -m 777 got; cd got
-             setpriv --reuid 65534 --regid 65534 {groups} '{}' get $T/. . || echo failed with $?; cat *",
-            program.display()
+             setpriv --reuid 65534 --regid 65534 {groups} '{}' --secret {} get $T/. . || echo failed with $?; cat *",
+            program.display(),
+            secret_of(65534).display()
         );
         let said = place.try_sh(&line);
         let read: Vec<&str> = said.out.lines().skip_while(|line| !line.starts_with("failed with 1")).skip(1).collect();

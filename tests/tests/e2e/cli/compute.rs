@@ -1,6 +1,8 @@
 //! Computation next to the data: requirements D4 to D6, and jobs whose nodes are lost.
 
-use baton_tests::harness::{Cluster, Place, baton, eventually, eventually_ok, folder, is_root, number_from_env};
+use baton_tests::harness::{
+    Cluster, Place, baton, eventually, eventually_ok, folder, is_root, number_from_env, secret_of,
+};
 use serde_json::Value;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -115,7 +117,7 @@ fn a_job_reads_and_writes_with_its_callers_rights() {
     place.sh("echo open > open; cp open closed; chmod 644 open; chmod 600 closed; baton put open closed $T");
     let as_other = |line: &str| {
         let user = "setpriv --reuid 65534 --regid 65534 --clear-groups";
-        place.try_sh(&format!("{user} '{}' {line}", program.display()))
+        place.try_sh(&format!("{user} '{}' --secret {} {line}", program.display(), secret_of(65534).display()))
     };
     assert_eq!(as_other("compute count $T/open").out, "1 1 5\n");
     let number = place.sh("baton compute count $T/closed --background");

@@ -5,7 +5,8 @@ use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::Tree;
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, end_session};
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, Net, Process, baton, eventually, eventually_ok, folder, need_fuse, number_from_env, sh,
+    Cluster, Delay, Dice, Mount, Net, Process, baton, eventually, eventually_ok, folder, need_fuse, number_from_env,
+    operator, sh,
 };
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -227,7 +228,7 @@ fn nothing_is_applied_any_more_in_a_session_that_somebody_ended() {
     let patience = Patience { lasts: 3_000_000, soft: true };
     let client = Client::new(ClientOptions { client: "killed".into(), patience });
     let addresses: Vec<String> = cluster.addresses().split(',').map(String::from).collect();
-    let options = GrpcOptions { addresses: addresses.clone(), cache_bytes: 1 << 20 };
+    let options = GrpcOptions { addresses: addresses.clone(), credentials: operator(), cache_bytes: 1 << 20 };
     let _link = GrpcLink::start(&client, options).unwrap();
     assert!(client.wait_ready(SOON));
     let (tree, name) = (Tree::new(client.clone()), |name: &str| Name::new(name.as_bytes()).unwrap());
@@ -236,7 +237,7 @@ fn nothing_is_applied_any_more_in_a_session_that_somebody_ended() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     // The second time it is over already.
     for _ in 0..2 {
-        runtime.block_on(end_session(&addresses, claim)).unwrap();
+        runtime.block_on(end_session(&addresses, &operator(), claim)).unwrap();
     }
     assert!(tree.make_dir(Ino::ROOT, &name("late"), 0o755).is_err());
     assert_eq!(sh(cluster.mount().dir(), "ls"), "before\n");

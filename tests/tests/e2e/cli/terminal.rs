@@ -218,43 +218,6 @@ fn a_node_at_the_wrong_place_says_which_one_it_should_be_and_ends() {
     node("3", &["--listen", &addresses[1]], "this machine is node 2's");
 }
 
-#[test]
-fn a_second_cluster_on_a_machine_takes_the_next_ports_and_says_so() {
-    need_fuse();
-    let up = |more: &[&str]| {
-        let (here, mut command) = (folder("up"), baton());
-        command
-            .arg("up")
-            .arg(here.join("point"))
-            .arg("--data")
-            .arg(here.join("data"))
-            .args(["--nodes", "1"])
-            .args(more);
-        let mut up = Process::start("up", command);
-        up.wait_for_line("ready", Duration::from_secs(40));
-        let said = up.said();
-        let port = |line: &str| -> u16 {
-            let line =
-                said.lines().find_map(|said| said.strip_prefix(line)).unwrap_or_else(|| panic!("no {line}:\n{said}"));
-            line.trim_end_matches("/metrics").parse().unwrap()
-        };
-        let ports = (port("node 1 listens on 127.0.0.1:"), port("metrics at http://127.0.0.1:"));
-        (up, ports, said)
-    };
-    let (mut first, (one, _), _) = up(&[]);
-    let (mut second, (other, metrics), said) = up(&[]);
-    assert!(other > one && other % 100 == 0 && said.contains("in use"), "{said}");
-    assert_ne!(metrics, 0);
-    let free = free_address();
-    let (_, port) = free.rsplit_once(':').unwrap();
-    let (mut third, (named, _), said) = up(&["--port", port]);
-    assert!(named.to_string() == port && !said.contains("in use"), "{said}");
-    for up in [&mut first, &mut second, &mut third] {
-        up.signal(Signal::TERM);
-        assert!(up.wait_for_end(Duration::from_secs(20)).success(), "{}", up.said());
-    }
-}
-
 /// Returns the lines of a node's log that tell of another leader, from a byte on.
 fn new_leaders(cluster: &mut Cluster, id: u64, from: usize) -> Vec<String> {
     let said = cluster.process(id).said();

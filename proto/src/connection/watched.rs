@@ -12,27 +12,17 @@
 //! Both sides do this, each with its own limits. This module does not limit how long a request may take on a working
 //! connection.
 
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioIo;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
-use tokio_stream::{Stream, StreamExt, wrappers::TcpListenerStream};
-use tonic::codegen::{BoxFuture, Service, StdError, http::Uri};
-use tonic::transport::server::{Connected, TcpConnectInfo};
-use tonic::transport::{Channel, Endpoint, Server};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The flow-control window of a connection and of a stream, in bytes.
-const WINDOW: u32 = 8 << 20;
-/// Disables the transport's own timeout, which counts from the moment at which the ping was sent.
-const NEVER: Duration = Duration::from_secs(86_400 * 365);
-/// The most bytes that can precede a ping if the socket was full when the ping was due: one frame.
-const FRAME: u64 = 16 * 1024;
+/// The most bytes that can precede a ping if the socket was full when the ping was due: one frame of HTTP/2, and the
+/// buffer of TLS.
+const FRAME: u64 = (16 + 65) * 1024;
 
 /// The time limits after which a connection counts as lost.
 #[derive(Clone, Copy, Debug)]
@@ -43,84 +33,8 @@ pub struct Limits {
     pub patience: Duration,
 }
 
-/// Connects to `HOST:PORT`.
-pub async fn connect(address: &str, limits: Limits) -> Result<Channel, String> {
-    let endpoint = endpoint(address, limits)?;
-    endpoint.connect_with_connector(Connector::new(limits)).await.map_err(|error| innermost(&error))
-}
-
-/// Connects at the first use, and again after a loss.
-pub fn connect_lazily(address: &str, limits: Limits) -> Result<Channel, String> {
-    Ok(endpoint(address, limits)?.connect_with_connector_lazy(Connector::new(limits)))
-}
-
-fn endpoint(address: &str, limits: Limits) -> Result<Endpoint, String> {
-    Ok(Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| format!("{address} is no address: {error}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(limits.ping_after)
-        .keep_alive_timeout(NEVER)
-        .keep_alive_while_idle(true)
-        .initial_connection_window_size(WINDOW)
-        .initial_stream_window_size(WINDOW))
-}
-
-/// Returns the innermost cause of an error. The outer ones only say that something failed.
-pub fn innermost(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), innermost)
-}
-
-/// A server for connections from [`incoming`].
-pub fn server(limits: Limits) -> Server {
-    Server::builder()
-        .http2_keepalive_interval(Some(limits.ping_after))
-        .http2_keepalive_timeout(Some(NEVER))
-        .initial_connection_window_size(WINDOW)
-        .initial_stream_window_size(WINDOW)
-}
-
-/// Accepts connections.
-pub fn incoming(listener: TcpListener, limits: Limits) -> impl Stream<Item = io::Result<Watched>> {
-    TcpListenerStream::new(listener).map(move |stream| {
-        let stream = stream?;
-        stream.set_nodelay(true)?;
-        Watched::new(stream, limits)
-    })
-}
-
-#[derive(Clone)]
-struct Connector {
-    http: HttpConnector,
-    limits: Limits,
-}
-
-impl Connector {
-    fn new(limits: Limits) -> Connector {
-        let mut http = HttpConnector::new();
-        http.enforce_http(false);
-        http.set_nodelay(true);
-        http.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        Connector { http, limits }
-    }
-}
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<Watched>;
-    type Error = StdError;
-    type Future = BoxFuture<Self::Response, StdError>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), StdError>> {
-        self.http.poll_ready(context).map_err(Into::into)
-    }
-
-    fn call(&mut self, to: Uri) -> Self::Future {
-        let (connecting, limits) = (self.http.call(to), self.limits);
-        Box::pin(async move { Ok(TokioIo::new(Watched::new(connecting.await?.into_inner(), limits)?)) })
-    }
-}
-
 /// A connection that fails when the other side is lost.
-pub struct Watched {
+pub(super) struct Watched {
     stream: TcpStream,
     /// The socket's number in the kernel's tables.
     socket: u64,
@@ -144,7 +58,8 @@ struct Silence {
 }
 
 impl Watched {
-    fn new(stream: TcpStream, limits: Limits) -> io::Result<Watched> {
+    pub(super) fn new(stream: TcpStream, limits: Limits) -> io::Result<Watched> {
+        stream.set_nodelay(true)?;
         let socket = rustix::fs::fstat(&stream)?.st_ino;
         let look = Box::pin(sleep(limits.ping_after));
         Ok(Watched { stream, socket, limits, look, heard: Instant::now(), written: 0, is_full: false, silence: None })
@@ -232,14 +147,6 @@ impl AsyncWrite for Watched {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-}
-
-impl Connected for Watched {
-    type ConnectInfo = TcpConnectInfo;
-
-    fn connect_info(&self) -> TcpConnectInfo {
-        self.stream.connect_info()
     }
 }
 

@@ -1,31 +1,27 @@
+mod nodes;
+
+use super::access::invite_first_guest;
 use super::mount::{fuse_threads, take_away};
 use super::{bulk_runtime, page};
+use crate::credentials::{self, Told};
 use crate::failure::Failure;
 use crate::local_link::LocalLink;
 use crate::metrics::{self, Page};
 use crate::say::{complain, say};
-use crate::{guard, jobs, names, signals};
+use crate::{guard, jobs, names, signals, sockets};
 use baton_core::mount::Patience;
-use baton_core::node::Topology;
 use baton_core::types::{NodeId, Services};
 use baton_fs_mount::fuse::{self, MountOptions, Mounted};
 use baton_fs_mount::{Calls, Client, ClientOptions};
-use baton_node::config::AWAY_AFTER;
-use baton_node::storage::FolderError;
-use baton_node::{Links, LocalNet, Node, NodeConfig, NodeError, NodeHandle};
+use baton_node::{Node, NodeHandle};
 use clap::Args;
-use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
 const NODES: u64 = 3;
-const PORT: u16 = 7400;
-/// The file in the data folder with the first node's address.
-const ADDRESS: &str = "address";
 /// The time for a cluster in one process to answer.
 const PATIENCE: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
@@ -37,7 +33,8 @@ type Event = Option<usize>;
 ///
 /// All nodes run in this process and keep their data below one folder; the same tree is mounted at every DIR. The
 /// command prints `ready` when programs can use the tree. Ctrl-C or SIGTERM unmounts the tree and ends the nodes. The
-/// same command starts them again, with everything that was there.
+/// same command starts them again, with everything that was there. No port is opened: other commands reach the
+/// nodes through sockets in the data folder.
 #[derive(Args)]
 pub(crate) struct Up {
     /// Empty directories; made if they do not exist
@@ -50,14 +47,13 @@ pub(crate) struct Up {
     /// The folder for their data [default: baton in the user's data folder, ~/.local/share/baton]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// The first node's port on 127.0.0.1; the others have every tenth port after it [default: 7400, or 7500, 7600, ...
-    /// if those are in use]
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_000))]
-    port: Option<u16>,
-    /// Serve the page and /metrics for Prometheus at HOST:PORT; `none`: nowhere [default: on 127.0.0.1, at the port
-    /// after the first node's]
+    /// Share the tree with other machines at HOST:PORT, as in 0.0.0.0:7400. This makes a secret in the data folder, and
+    /// prints an invitation
     #[arg(long, value_name = "ADDR")]
-    metrics: Option<String>,
+    listen: Option<String>,
+    /// Serve the page and /metrics for Prometheus at HOST:PORT, as in 127.0.0.1:7401
+    #[arg(long, value_name = "ADDR", default_value = "none")]
+    metrics: String,
 }
 
 struct Mount {
@@ -67,9 +63,9 @@ struct Mount {
 }
 
 impl Up {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, keys: Told) -> Result<(), Failure> {
         let data = match self.data.or_else(names::data_folder) {
-            Some(data) => data,
+            Some(data) => std::path::absolute(data).map_err(Failure::io("find the data folder"))?,
             None => return Err(Failure::Usage("there is no HOME to keep data in: name a folder with --data".into())),
         };
         // From here on no signal ends this process while the kernel has a mount of it.
@@ -80,27 +76,27 @@ impl Up {
         }
         let nodes = nodes_in(&data, self.nodes)?;
         let bulk = bulk_runtime()?;
-        let cluster = start_nodes(&data, free_ports(nodes, self.port)?, &bulk)?;
+        let cluster = nodes::start(&data, nodes, self.listen.as_deref(), keys, bulk.handle())?;
         let handles: Vec<NodeHandle> = cluster.iter().map(|node| node.handle().clone()).collect();
         wait_for_leader(&handles, &bulk, &told)?;
         for node in &handles {
             jobs::start(node, bulk.handle().clone(), &data.join(format!("node-{}", node.id())), Services::ALL)?;
         }
-        let (address, port) =
-            cluster.first().map(|node| (node.address().to_string(), node.address().port())).unwrap_or_default();
-        std::fs::write(data.join(ADDRESS), &address).map_err(Failure::io(format!("write to {}", data.display())))?;
+        let address = sockets::of_up(&data, NodeId(1)).display().to_string();
         let mut mounts = Vec::new();
         for mountpoint in &self.mountpoint {
             mounts.push(mount(mountpoint, &address, &handles, &bulk)?);
         }
-        if self.port.is_none() && port != PORT {
-            say!("port {PORT}, or one of the next, is in use: this cluster has others (--port chooses them)");
+        let sockets: Vec<_> =
+            handles.iter().map(|node| sockets::of_up(&data, node.id()).display().to_string()).collect();
+        for (node, socket) in handles.iter().zip(&sockets) {
+            say!("node {} listens on {socket}", node.id());
         }
-        for node in &cluster {
-            say!("node {} listens on {}", node.handle().id(), node.address());
+        if !credentials::mine().cluster().is_empty() {
+            invite_first_guest(&[address])?;
         }
         let metrics = page(&handles, &mounts, bulk.handle().clone());
-        page::serve(&cluster, bulk.handle(), self.metrics.as_deref(), port + 1, metrics)?;
+        page::serve(&cluster, sockets, bulk.handle(), Some(&self.metrics), 0, metrics)?;
         say!("ready");
         let outcome = wait(&mounts, &cluster, &tell, &told);
         for mount in &mounts {
@@ -203,72 +199,6 @@ fn wait_for_leader(
         }
     }
     Ok(())
-}
-
-fn start_nodes(
-    data: &Path,
-    listeners: Vec<(NodeId, TcpListener)>,
-    bulk: &tokio::runtime::Runtime,
-) -> Result<Vec<Node>, Failure> {
-    std::fs::create_dir_all(data).map_err(Failure::io(format!("make the data folder {}", data.display())))?;
-    let mut peers = BTreeMap::new();
-    for (id, listener) in &listeners {
-        let address = listener.local_addr().map_err(Failure::io("find a free port on 127.0.0.1"))?;
-        peers.insert(*id, address.to_string());
-    }
-    let net = LocalNet::default();
-    let mut cluster = Vec::new();
-    for (id, listener) in listeners {
-        let listen = peers.get(&id).cloned().unwrap_or_default();
-        let config = NodeConfig {
-            id,
-            listen,
-            data: data.join(format!("node-{id}")),
-            peers: peers.clone(),
-            topology: Topology::default(),
-            away_after: AWAY_AFTER,
-            announce: false,
-            serves: Services::ALL,
-        };
-        // A cluster in one process moves as a whole, so none of its nodes can have gone on without the others.
-        let started = baton_node::moved(&config.data)
-            .and_then(|()| baton_node::start_on(listener, &config, Links::Local(net.clone()), bulk.handle().clone()));
-        cluster.push(started.map_err(|error| match error {
-            NodeError::Folder(FolderError::Locked { .. }) => in_use(data),
-            error => error.into(),
-        })?);
-    }
-    Ok(cluster)
-}
-
-fn in_use(data: &Path) -> Failure {
-    let address = std::fs::read_to_string(data.join(ADDRESS)).unwrap_or_else(|_| format!("127.0.0.1:{PORT}"));
-    Failure::Failed(format!(
-        "the cluster in {} runs already. To mount it at another directory too: baton mount {address} DIR. To start another \
-         cluster, name another folder with --data",
-        data.display()
-    ))
-}
-
-/// Takes a port on this machine for each node, for `baton status` and for mounts of other processes. The ports stay
-/// taken, so a cluster that starts at the same time finds others.
-fn free_ports(nodes: u64, first: Option<u16>) -> Result<Vec<(NodeId, TcpListener)>, Failure> {
-    const BETWEEN_NODES: u16 = 10;
-    const BETWEEN_CLUSTERS: usize = 100;
-    let from = |first: u16| -> io::Result<Vec<(NodeId, TcpListener)>> {
-        let ports = (first..=u16::MAX).step_by(BETWEEN_NODES.into());
-        (1..=nodes)
-            .map(NodeId)
-            .zip(ports)
-            .map(|(id, port)| Ok((id, TcpListener::bind((Ipv4Addr::LOCALHOST, port))?)))
-            .collect()
-    };
-    if let Some(first) = first {
-        let last = u64::from(first) + u64::from(BETWEEN_NODES) * (nodes - 1);
-        return from(first).map_err(Failure::io(format!("listen on the ports {first} to {last} of 127.0.0.1")));
-    }
-    let found = (PORT..u16::MAX - BETWEEN_NODES * 10).step_by(BETWEEN_CLUSTERS).find_map(|first| from(first).ok());
-    found.ok_or_else(|| Failure::Failed("no free ports were found on 127.0.0.1; name one with --port".into()))
 }
 
 /// Creates the directory if there is none, and checks that it can be a mount point.

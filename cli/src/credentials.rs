@@ -1,0 +1,98 @@
+//! Finds the credentials of this process. The first of these counts:
+//!
+//! 1. `--plaintext`, `--secret`, `--key`, or the same in a node's file or in a mount's options;
+//! 2. `$BATON_PLAINTEXT=1`, `$BATON_KEY_FILE`, `$BATON_SECRET_FILE`;
+//! 3. a file `secret` or `key` that this user can read, in `$CREDENTIALS_DIRECTORY`, `~/.config/baton`, `/etc/baton`, or
+//!    the usual data folder of `baton up`.
+
+use crate::failure::Failure;
+use crate::names;
+use baton_proto::connection::Credentials;
+use clap::Args;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+const SYSTEM: &str = "/etc/baton";
+
+static MINE: OnceLock<Credentials> = OnceLock::new();
+
+/// Returns the credentials with which this process connects, as [`Told::load`] has found them.
+pub(crate) fn mine() -> Credentials {
+    MINE.get().cloned().unwrap_or_default()
+}
+
+/// Makes these the credentials of this process. Only the first call counts.
+pub(crate) fn take(credentials: Credentials) {
+    let _first = MINE.set(credentials);
+}
+
+// The options of every command.
+#[derive(Args, Clone, Debug, Default, PartialEq)]
+pub(crate) struct Told {
+    /// The cluster's secret, for nodes and operators [default: $BATON_SECRET_FILE, or `secret` in ~/.config/baton or
+    /// /etc/baton]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Credentials", conflicts_with_all = ["key", "plaintext"])]
+    pub(crate) secret: Option<PathBuf>,
+    /// The key of an invited machine [default: $BATON_KEY_FILE, or `key` in the same folders]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Credentials", conflicts_with = "plaintext")]
+    pub(crate) key: Option<PathBuf>,
+    /// Use no TLS: everybody who reaches a node may read and change everything [or BATON_PLAINTEXT=1]
+    #[arg(long, global = true, help_heading = "Credentials")]
+    pub(crate) plaintext: bool,
+}
+
+impl Told {
+    /// Returns these options, or the others if these say nothing.
+    pub(crate) fn or(self, other: Told) -> Told {
+        if self == Told::default() { other } else { self }
+    }
+
+    /// Reads the credentials, and makes them those of this process.
+    pub(crate) fn load(self) -> Result<(), Failure> {
+        let plaintext = std::env::var_os("BATON_PLAINTEXT").is_some_and(|value| value == "1");
+        let told = self.or(Told { secret: variable("BATON_SECRET_FILE"), key: variable("BATON_KEY_FILE"), plaintext });
+        take(match told.or(found()) {
+            Told { plaintext: true, .. } => Credentials::plaintext(),
+            Told { key: Some(key), .. } => Credentials::guest(&key)?,
+            Told { secret: Some(secret), .. } => Credentials::secret(&secret)?,
+            _ => Credentials::default(),
+        });
+        Ok(())
+    }
+
+    /// Returns the file that `baton secret` writes.
+    pub(crate) fn secret_file(self) -> PathBuf {
+        self.secret.or_else(|| variable("BATON_SECRET_FILE")).unwrap_or_else(|| own_folder().join("secret"))
+    }
+
+    /// Returns the file for the key that an invitation admits.
+    pub(crate) fn key_file(self) -> PathBuf {
+        self.key.or_else(|| variable("BATON_KEY_FILE")).unwrap_or_else(|| own_folder().join("key"))
+    }
+}
+
+fn variable(name: &str) -> Option<PathBuf> {
+    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
+}
+
+fn users_folder() -> Option<PathBuf> {
+    Some(variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")))?.join("baton"))
+}
+
+fn own_folder() -> PathBuf {
+    users_folder().filter(|_| !rustix::process::geteuid().is_root()).unwrap_or_else(|| SYSTEM.into())
+}
+
+/// Whether a file can be read and is more than an empty line. The unit passes such a line if there is no secret.
+fn has_text(file: &Path) -> bool {
+    File::open(file).and_then(|file| file.metadata()).is_ok_and(|file| file.len() > 1)
+}
+
+fn found() -> Told {
+    let folders = [variable("CREDENTIALS_DIRECTORY"), users_folder(), Some(SYSTEM.into()), names::data_folder()];
+    folders.into_iter().flatten().fold(Told::default(), |before, folder| {
+        let file = |name| Some(folder.join(name)).filter(|file| has_text(file));
+        before.or(Told { secret: file("secret"), ..Told::default() }).or(Told { key: file("key"), ..Told::default() })
+    })
+}

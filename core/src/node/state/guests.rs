@@ -1,0 +1,150 @@
+//! Keeps the access list, and holds commands and questions to the rights in it.
+//!
+//! A command is checked when it is applied, and a removal ends the guest's sessions in its own entry. So the log alone
+//! decides: a command stands before a change of the rights, or obeys that change.
+
+use super::State;
+use crate::limits::SESSION_WINDOW;
+use crate::meta::ops::{Write, WriteData};
+use crate::meta::{Key, Op, Query, Stop, Txn, Value};
+use crate::node::io::Output;
+use crate::node::load::Load;
+use crate::protocol::KNOWS_GUESTS;
+use crate::types::{AccessList, AccessOrder, Cred, Errno, Object, Principal, SessionId, Squash, Stamp};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// The reason why a question is not run.
+pub(in crate::node) enum Denied {
+    /// The guest has no row, and gets no answer. Its node is about to close the connection.
+    Removed,
+    With(Errno),
+}
+
+impl State {
+    pub(in crate::node) fn access(&self) -> Arc<AccessList> {
+        self.read().access.clone()
+    }
+
+    pub(super) fn knows_guests(&self) -> bool {
+        self.in_force >= Some(KNOWS_GUESTS)
+    }
+
+    fn keep_access(&mut self, list: AccessList) {
+        let (mut view, list) = (self.write(), Arc::new(list));
+        view.put(Key::Access, Value::Access(list.clone()));
+        view.access = list;
+    }
+
+    /// Records the owner of a session. An operator's session leaves no record.
+    pub(super) fn set_owner(&mut self, session: SessionId, who: Principal) {
+        if self.access().owner(session) != who {
+            let mut list = AccessList::clone(&self.access());
+            match who {
+                Principal::Operator => list.sessions.remove(&session),
+                who => list.sessions.insert(session, who),
+            };
+            self.keep_access(list);
+        }
+    }
+
+    /// Carries out an order. Returns the sessions that have to end with it.
+    pub(super) fn change_access(&mut self, entry: u64, order: AccessOrder, now: i64) -> Vec<SessionId> {
+        let request = order.request;
+        let outcome = self.access().after(order, now).map(|list| self.keep_access(list));
+        self.does(Output::AccessChanged { request, entry, outcome });
+        let list = self.access();
+        list.sessions.iter().filter(|(_, who)| list.rights(**who).is_none()).map(|(session, _)| *session).collect()
+    }
+
+    /// Returns the caller for whom a principal's question is answered.
+    pub(in crate::node) fn asker<'c>(
+        &self,
+        who: Principal,
+        claimed: &'c Cred,
+        query: &Query,
+        load: &mut Load,
+    ) -> Result<Cow<'c, Cred>, Denied> {
+        if who == Principal::Operator {
+            return Ok(Cow::Borrowed(claimed));
+        }
+        let view = self.read();
+        let rights = view.access.rights(who).ok_or(Denied::Removed)?;
+        let txn = Txn::new(&*view, Stamp::default());
+        let outcome = txn.may_ask(&rights, query);
+        load.keys += txn.keys();
+        match outcome {
+            Ok(()) => Ok(Cow::Owned(rights.squash.of(claimed))),
+            Err(Stop::Errno(errno)) => Err(Denied::With(errno)),
+            Err(_) => Err(Denied::With(Errno::EIO)),
+        }
+    }
+
+    /// Whether a principal may have a copy of an object.
+    pub(in crate::node) fn may_see(&self, who: Principal, object: &Object, load: &mut Load) -> bool {
+        let view = self.read();
+        let txn = Txn::new(&*view, Stamp::default());
+        let may = view.access.rights(who).is_some_and(|rights| txn.may_see(&rights, object).is_ok());
+        load.keys += txn.keys();
+        may
+    }
+
+    /// Returns the number up to which a session's replies are dropped. A mount that acknowledges nothing would otherwise
+    /// make its record grow on every node.
+    pub(super) fn taken_for_acked(&self, session: SessionId, number: u64, acked: u64) -> u64 {
+        let least = number.saturating_sub(4 * SESSION_WINDOW as u64);
+        if acked < least && self.access().owner(session) != Principal::Operator { least } else { acked }
+    }
+
+    /// Holds a command to the rights of its session. Returns the error with which the command is refused, if it is.
+    pub(super) fn confine(
+        &mut self,
+        session: SessionId,
+        cred: &mut Cred,
+        op: &mut Op,
+        load: &mut Load,
+    ) -> Option<Errno> {
+        let who = self.read().access.owner(session);
+        match self.check(who, session, cred, op, load).err()? {
+            Stop::Errno(Errno::ESTALE) => Some(Errno::ESTALE),
+            Stop::Errno(errno) => {
+                self.does(Output::Refused { who, what: op.name() });
+                Some(errno)
+            }
+            stop => {
+                self.stop(format!("the state store cannot be read: {stop:?}"));
+                Some(Errno::EIO)
+            }
+        }
+    }
+
+    fn check(
+        &self,
+        who: Principal,
+        session: SessionId,
+        cred: &mut Cred,
+        op: &mut Op,
+        load: &mut Load,
+    ) -> Result<(), Stop> {
+        // A foreign slice in one's own file would give its bytes away.
+        if let Op::Write(Write { data: WriteData::Slice(slice), .. }) = op
+            && slice.id.session != session
+            && self.knows_guests()
+        {
+            return Err(Errno::EPERM.into());
+        }
+        if who == Principal::Operator {
+            return Ok(());
+        }
+        let view = self.read();
+        let rights = view.access.rights(who).ok_or(Errno::EACCES)?;
+        *cred = rights.squash.of(cred);
+        if let Op::Write(write) = op {
+            write.kill_suid |= rights.squash != Squash::None;
+        }
+        let txn = Txn::new(&*view, Stamp::default());
+        let outcome = txn.may_do(&rights, op);
+        load.keys += txn.keys();
+        outcome
+    }
+}

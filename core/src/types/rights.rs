@@ -1,0 +1,68 @@
+//! The sender of a request, and the limits that hold for it.
+
+use super::{Cred, GuestId, Ino, Owner};
+use serde::{Deserialize, Serialize};
+
+/// The sender of a request, as its connection proves. No message can change this.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Principal {
+    /// A holder of the cluster's secret, or root on a node's machine. Nodes are operators too.
+    #[default]
+    Operator,
+    /// An invited machine.
+    Guest(GuestId),
+    /// An ordinary user at a node's unix socket.
+    User { uid: u32, gid: u32 },
+}
+
+/// The rights of a principal that is no operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rights {
+    pub read_only: bool,
+    /// The folder outside of which nothing can be used.
+    pub root: Ino,
+    pub squash: Squash,
+    /// The end of these rights, in seconds since 1970.
+    pub until: Option<i64>,
+    /// The most sessions at once, in the whole cluster.
+    pub sessions: u32,
+    /// The most requests under way at one node, apart from the sessions' own streams. Each has one slice at most.
+    pub requests: u32,
+}
+
+impl Rights {
+    /// The whole tree as any user. The quotas suffice for a few busy mounts, and many commands beside them.
+    pub const USUAL: Rights =
+        Rights { read_only: false, root: Ino::ROOT, squash: Squash::None, until: None, sessions: 32, requests: 32 };
+
+    /// Whether every name and every byte may be read.
+    pub fn reads_all(&self) -> bool {
+        self.root == Ino::ROOT && self.squash == Squash::None
+    }
+}
+
+/// The users that a machine may act as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Squash {
+    None,
+    /// User 0 and group 0 become `nobody`.
+    Root,
+    /// Everybody becomes this user, without supplementary groups.
+    All(Owner),
+}
+
+impl Squash {
+    /// Returns the caller that counts in place of the claimed one.
+    pub fn of(self, claimed: &Cred) -> Cred {
+        const NOBODY: u32 = 65_534;
+        let mapped = |id: &u32| if *id == 0 { NOBODY } else { *id };
+        match self {
+            Squash::None => claimed.clone(),
+            Squash::Root => {
+                let groups = claimed.groups.as_ref().map(|groups| groups.iter().map(mapped).collect());
+                Cred { uid: mapped(&claimed.uid), gid: mapped(&claimed.gid), groups }
+            }
+            Squash::All(Owner { uid, gid }) => Cred { uid, gid, groups: Some(Vec::new()) },
+        }
+    }
+}
