@@ -3,6 +3,7 @@
 //! All tests are one program, so that they are linked once, and tests that wait run beside tests that work. To run the
 //! tests of one file: `cargo e2e members::`; of one folder: `cargo e2e failures::`.
 
+mod attacks;
 mod cli;
 mod cluster;
 mod failures;

@@ -1,0 +1,67 @@
+//! Invitations that are used twice, late or by a thief, and access that ends.
+
+use super::hostile::{Hostile, ino, write};
+use super::site::{SOON, Site};
+use baton_proto::connection::Credentials;
+use baton_tests::harness::{eventually, sh, try_sh};
+
+#[test]
+fn one_of_many_machines_at_once_gets_in_with_an_invitation() {
+    let mut site = Site::start(3);
+    let invitation = site.invite("laptop");
+    let line = |n: u64| format!("baton accept --key key{n} --cluster {} {invitation}", site.cluster.address(1 + n % 3));
+    let mut all = [0, 1, 2, 3, 4, 5].map(|n| site.shell.begin(&line(n)));
+    let admitted: Vec<usize> = (0..6).filter(|n| all[*n].wait_for_end(SOON).success()).collect();
+    let [winner] = admitted[..] else { panic!("admitted: {admitted:?}") };
+    assert_eq!(all.iter().filter(|one| one.said().contains("was used already")).count(), 5);
+    site.shell.sh(&format!("{}; baton ls --key key{winner} /", line(winner as u64)));
+    site.shell.fails(&format!("baton ls --key key{}.new /", (winner + 1) % 6), 7, "baton invite");
+    site.logged("a stranger", "was used already");
+}
+
+#[test]
+fn invitations_and_access_end_by_themselves_or_when_they_are_withdrawn() {
+    let mut site = Site::start(1);
+    let (late, withdrawn) = (site.invite("late --within 1s"), site.invite("withdrawn"));
+    site.guest("visitor", "--for 1d");
+    site.shell.sh("baton ls --key visitor /; baton access set visitor --for 1s; baton access rm withdrawn");
+    site.shell.fails(&format!("baton accept --key k {withdrawn}"), 1, "withdrawn");
+    site.shell.fails(&format!("baton accept --key k {}", &late[..late.len() - 8]), 2, "cut off");
+    let has_ended = || site.shell.try_sh("baton ls --key visitor /").err.contains("has ended").then_some(());
+    eventually("the access ends", SOON, has_ended);
+    eventually("the invitation expires", SOON, || site.shell.sh("baton access ls").contains("expired").then_some(()));
+    site.shell.fails(&format!("baton accept --key k {late}"), 1, "has expired");
+    ["withdrawn", "has expired", "has ended"].into_iter().for_each(|why| site.logged("a stranger", why));
+}
+
+#[test]
+fn a_thief_is_seen_and_removed_with_its_sessions_locks_and_watches() {
+    let mut site = Site::start(1);
+    let (honest, mut thief) = (site.cluster.mount(), site.mount("stolen", ""));
+    sh(thief.dir(), "echo text > f");
+    let locked = std::fs::File::open(thief.path("f")).unwrap();
+    locked.lock().unwrap();
+    let key = Credentials::guest(&site.shell.here.join("stolen")).unwrap();
+    let mut hostile = Hostile::open(site.cluster.address(1), &key, 1);
+    let mut watch = site.shell.begin("baton watch --key stolen /");
+    eventually("the thief watches", SOON, || {
+        sh(honest.dir(), "touch before");
+        watch.said().contains("before").then_some(())
+    });
+    assert!(site.shell.sh("baton access ls").contains(thief.dir().to_str().unwrap()));
+    assert!(!try_sh(honest.dir(), "flock -n f true").is_ok());
+
+    site.shell.sh("baton access rm stolen");
+    assert!(hostile.act(write(ino(honest.path("f")))).is_err());
+    assert_eq!(sh(honest.dir(), "flock -n f cat f"), "text\n");
+    assert!(try_sh(thief.dir(), "echo evil > g").code > Some(0), "programs get an error, and do not hang");
+    assert_eq!(watch.wait_for_end(SOON).code(), Some(7), "{}", watch.said());
+    eventually("the mount says why", SOON, || thief.process().said().contains("was removed").then_some(()));
+
+    site.shell.sh("cp -p stolen old");
+    site.guest("stolen", "");
+    site.cluster.restart_in_good_order(1);
+    site.shell.sh("baton ls /; baton ls --key stolen /");
+    site.shell.fails("baton ls --key old /", 7, "was removed");
+    site.logged("a stranger", "was removed");
+}

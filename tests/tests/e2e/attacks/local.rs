@@ -1,0 +1,72 @@
+//! Other users of a machine that has a node.
+
+use super::site::{SOON, Site};
+use baton_tests::harness::{Cluster, Place, Process, baton, folder, is_root, need_fuse, sh, skip};
+use rustix::process::Signal;
+
+/// Returns the number of TCP and UDP sockets of a process.
+fn ports_of(process: &Process) -> usize {
+    let open = sh("/".as_ref(), &format!("ls -l /proc/{}/fd || true", process.id()));
+    let tables = sh("/proc/net".as_ref(), "cat tcp* udp*");
+    let sockets = tables.lines().filter_map(|line| line.split_whitespace().nth(9));
+    sockets.filter(|socket| open.contains(&format!("socket:[{socket}]"))).count()
+}
+
+#[test]
+fn baton_up_has_no_port_until_it_shares_the_tree_by_invitation() {
+    need_fuse();
+    let shell = Place::new(&Cluster::plan(&[]), "up");
+    // The path of a socket there is longer than an address can be.
+    let data = format!("XDG_DATA_HOME=$PWD/{}", "x".repeat(100));
+    let new_user = format!("unset BATON_SOCKET BATON_SECRET_FILE; export {data};");
+    for (options, ports) in [("", 0), ("--listen 127.0.0.1:0", 1)] {
+        let mut up = shell.begin(&format!("env -u BATON_SECRET_FILE {data} baton up mnt {options}"));
+        up.wait_for_line("ready", 2 * SOON);
+        assert_eq!(ports_of(&up), ports);
+        assert_eq!(
+            shell.sh(&format!("{new_user} echo text > mnt/f; baton cat /f; stat -c %a x*/baton")),
+            "text\n700\n"
+        );
+        shell.sh(&format!("{new_user} baton fsck --deep; baton compute count /f"));
+        match up.said().lines().find(|line| line.contains("--invitation")) {
+            None => shell.fails(&format!("{new_user} baton invite laptop"), 1, "--listen"),
+            Some(line) => {
+                shell.sh("mkdir far");
+                let mut far = shell.begin(&(line.replace("/mnt/baton", "far") + " --key key"));
+                far.wait_for_line("ready", SOON);
+                assert_eq!(shell.sh("echo more >> far/f; cat mnt/f"), "text\nmore\n");
+                far.signal(Signal::TERM);
+                far.wait_for_end(SOON);
+            }
+        }
+        up.signal(Signal::TERM);
+        assert!(up.wait_for_end(SOON).success(), "{}", up.said());
+    }
+    assert!(shell.here.join("key").exists());
+}
+
+#[test]
+fn a_local_user_is_who_the_kernel_says() {
+    if !is_root() {
+        return skip("only root can be another user");
+    }
+    let socket = folder("run").join("node.sock").display().to_string();
+    let mut site = Site::of(Cluster::start_told(&[folder("node")], &["--socket", &socket]));
+    // The program may lie where that user cannot go.
+    std::fs::copy(baton().get_program(), site.shell.here.join("program")).unwrap();
+    let here = format!("unset BATON_SECRET_FILE; BATON_CLUSTER={socket};");
+    site.shell
+        .sh(&format!("{here} echo text | tee open closed; chmod 644 open; chmod 600 closed; baton put open closed /"));
+    let user = |groups: &str| format!("{here} setpriv --reuid 1000 --regid 1000 --groups {groups}");
+    let (outsider, member) = (user("1000"), user("0"));
+    site.shell.fails(&format!("{outsider} ./program ls /"), 7, "join that group");
+    site.shell.fails(&format!("{outsider} ./program ls --cluster {} /", site.cluster.address(1)), 7, "baton invite");
+    site.shell.fails(&format!("{member} ls {}", site.cluster.data(1).display()), 2, "Permission denied");
+    // In a user namespace of its own, a program believes that it is root.
+    let can_unshare = site.shell.try_sh(&format!("{member} unshare -Ur true")).is_ok();
+    let liar = format!("{member} {} ./program", if can_unshare { "unshare -Ur" } else { "" });
+    assert_eq!(site.shell.sh(&format!("{liar} cat /open")), "text\n");
+    site.shell.fails(&format!("{liar} cat /closed"), 1, "permission denied");
+    site.shell.fails(&format!("{liar} invite me"), 7, "only an operator");
+    site.logged("user 1000", "Access/Change");
+}

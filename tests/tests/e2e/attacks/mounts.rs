@@ -1,0 +1,88 @@
+//! An admitted mount that goes for the slices and sessions of others, or for a node's resources.
+
+use super::hostile::{Hostile, RUNTIME, call, connect, ino, write};
+use super::site::{SOON, Site};
+use baton_core::meta::ops::{SliceRef, Write, WriteData};
+use baton_core::session::ToNode;
+use baton_core::types::{Errno, NodeId, SliceId};
+use baton_proto::GetSlice;
+use baton_tests::harness::{RawBytes, eventually, operator, sh};
+use tonic::{Code, Request};
+
+#[test]
+fn foreign_slices_cannot_be_put_named_read_or_replaced() {
+    let mut site = Site::start(1);
+    site.shell.sh("head -c 200000 /dev/urandom > long; baton mkdir /in; baton put long /out; baton put long /in/own");
+    let (mount, guest, address) = (site.cluster.mount(), site.guest("eve", "--path /in"), site.cluster.addresses());
+    let (mut victim, mut eve) = (Hostile::open(&address, &operator(), 1), Hostile::open(&address, &guest, 2));
+    let file = ino(mount.path("in/own"));
+    let (foreign, shown) = (victim.first_part(ino(mount.path("out"))), eve.first_part(file));
+    assert!(victim.gets(&foreign) && eve.gets(&shown));
+    assert!(!eve.gets(&foreign) && !eve.gets(&GetSlice { len: shown.len + 1, ..shown }));
+    site.logged("guest eve", "Slices/Get");
+
+    let [own, next] = [eve.session, victim.session].map(|session| SliceId { session, number: 1 });
+    assert!(!eve.puts(next, "evil", false) && !eve.puts(foreign.id, "evil", false) && !eve.puts(own, "evil", true));
+    site.logged("guest eve", "Slices/Put");
+    assert!(victim.puts(next, "good", false) && eve.puts(own, "mine", false) && eve.puts(own, "mine", false));
+    assert!(!eve.puts(own, "else", false));
+    site.logged("slice", "other bytes");
+
+    let naming =
+        |id, len| Write { data: WriteData::Slice(SliceRef { id, len, nodes: vec![NodeId(1)] }), ..write(file) };
+    assert_eq!(eve.act(naming(foreign.id, 200_000)), Err(Errno::EPERM));
+    site.logged("guest eve", "Write");
+    eve.act(naming(own, 4)).unwrap();
+    assert!(!eve.puts(own, "mine", false), "a slice that is in a file");
+
+    // A walk over all slices would never get past this number.
+    let last = SliceId { number: u64::MAX, ..own };
+    assert!(!eve.puts(last, "evil", false));
+    assert_eq!(eve.act(naming(last, 4)), Err(Errno::EIO));
+    site.logged("guest eve", "slice.id.number");
+    site.shell.sh("baton cat /out | cmp - long");
+    site.cluster.deep_check(&[]).unwrap();
+}
+
+#[test]
+fn a_session_cannot_be_taken_over_even_with_its_nonce() {
+    let mut site = Site::start(1);
+    let (eve, address) = (site.guest("eve", ""), site.cluster.addresses());
+    for (nonce, owner) in [(1, operator()), (2, site.guest("bob", ""))] {
+        let victim = Hostile::open(&address, &owner, nonce);
+        assert!(Hostile::greet(&address, &eve, Some(victim.session), nonce).is_none());
+        assert_ne!(Hostile::open(&address, &eve, nonce).session, victim.session, "the same greeting again");
+        assert!(Hostile::greet(&address, &owner, Some(victim.session), nonce).is_some());
+    }
+    site.logged("guest eve", "a foreign session");
+}
+
+#[test]
+fn quotas_bound_sessions_connections_and_requests() {
+    let mut site = Site::start(1);
+    let (eve, address) = (site.guest("eve", "--max-sessions 1 --max-requests 1"), site.cluster.addresses());
+    let first = Hostile::open(&address, &eve, 1);
+    site.shell.fails("baton ls --key eve /", 7, "--max-sessions");
+
+    // A request whose body never comes takes the only permit.
+    let mut grpc = tonic::client::Grpc::new(connect(&address, &eve));
+    let stuck = RUNTIME.spawn(async move {
+        grpc.ready().await.unwrap();
+        grpc.streaming(Request::new(tokio_stream::pending()), "/baton.v1.Slices/Get".parse().unwrap(), RawBytes).await
+    });
+    let puts = || first.puts(SliceId { session: first.session, number: 1 }, "mine", false);
+    eventually("a second request is refused", SOON, || (!puts()).then_some(()));
+    site.logged("guest eve", "--max-requests");
+    site.shell.sh("head -c 200000 /dev/zero > long; baton put long /others-go-on");
+    stuck.abort();
+    eventually("the permit is free again", SOON, || puts().then_some(()));
+
+    let many: Vec<_> = (0..9).map(|_| connect(&address, &eve)).collect();
+    assert!(many.iter().any(|channel| call(channel, "Admin/Status") == Code::ResourceExhausted));
+    first.tell(ToNode::Hello { session: None, client: "again".into(), nonce: 2, link: 2 });
+    site.logged("guest eve", "one more session");
+
+    let frugal = site.mount("bob", "--max-requests 1");
+    sh(frugal.dir(), "for i in 1 2 3 4; do dd if=/dev/zero of=f$i bs=1M count=2 & done; wait");
+    assert_eq!(sh(frugal.dir(), "cat f? | wc -c").trim(), "8388608");
+}

@@ -1,0 +1,199 @@
+//! A mount that tries to get beyond its row: out of its folder, to other users' files, or to write at all.
+
+use super::hostile::{Hostile, call, connect, ino, name, read, write};
+use super::site::{SOON, Site};
+use baton_core::meta::locks::LockKind;
+use baton_core::meta::ops::*;
+use baton_core::meta::{Answer, Op, Query};
+use baton_core::session::{Command, ToNode};
+use baton_core::types::{Cookie, Cred, Errno, Ino, SliceId};
+use baton_tests::harness::{eventually, is_root, sh, sh_within, skip, try_sh};
+use tonic::Code;
+
+/// Returns the commands that change or lock a file by its number.
+fn changes_of(ino: Ino, own: Ino) -> Vec<Op> {
+    vec![
+        write(ino).into(),
+        SetAttr { ino, mode: None, uid: None, gid: None, size: Some(0), atime: None, mtime: None, opened: true }.into(),
+        Fallocate { ino, offset: 0, len: 1, how: FallocateHow::PunchHole, keep_size: true }.into(),
+        CopyRange { from: own, from_offset: 0, to: ino, to_offset: 0, len: 1 }.into(),
+        CopyRange { from: ino, from_offset: 0, to: own, to_offset: 0, len: 1 }.into(),
+        Lock { ino, owner: 1, kind: LockKind::Flock, pid: 1, start: 0, end: 1, exclusive: true, ticket: None }.into(),
+    ]
+}
+
+fn list(ino: Ino) -> Query {
+    ReadDir { ino, after: Cookie(0), max: 10, attrs: true }.into()
+}
+
+#[test]
+fn a_mount_cannot_leave_its_folder_at_any_node() {
+    let mut site = Site::start(3);
+    let mount = site.cluster.mount();
+    sh(mount.dir(), "mkdir in out; echo mine > in/f; echo private > out/f");
+    let [inside, outside, own, foreign] = ["in", "out", "in/f", "out/f"].map(|path| ino(mount.path(path)));
+    let guest = site.guest("eve", "--path /in");
+    for id in site.cluster.ids() {
+        let mut eve = Hostile::open(site.cluster.address(id), &guest, id);
+        let lookup = |dir, name| Query::from(Lookup { dir, name });
+        let rename = |dir, new_dir, how| Op::from(Rename { dir, name: name("f"), new_dir, new_name: name("f"), how });
+        eve.lease();
+        for query in [
+            lookup(inside, LookupName::DotDot),
+            lookup(foreign, LookupName::Dot),
+            lookup(outside, LookupName::Name(name("f"))),
+            list(Ino::ROOT),
+            read(foreign).into(),
+            GetAttr { ino: foreign }.into(),
+            ListXattr { ino: foreign }.into(),
+            ListRules { only: None }.into(),
+        ] {
+            assert_eq!(eve.ask(query.clone()), Err(Errno::EACCES), "{query:?}");
+        }
+        let of_names = [
+            Link { ino: foreign, dir: inside, name: name("l") }.into(),
+            Link { ino: own, dir: outside, name: name("l") }.into(),
+            Unlink { dir: outside, name: name("f") }.into(),
+            rename(outside, inside, RenameHow::Replace),
+            rename(inside, outside, RenameHow::Exchange),
+        ];
+        for op in of_names.into_iter().chain(changes_of(foreign, own)) {
+            assert_eq!(eve.act(op.clone()), Err(Errno::EACCES), "{op:?}");
+        }
+        assert_eq!(eve.copies, [], "a refusal has brought copies");
+        eve.act(write(own)).and(eve.ask(read(own))).unwrap();
+    }
+    assert_eq!(sh(mount.dir(), "ls out; cat out/f"), "f\nprivate\n");
+    ["Lookup", "ReadLayout", "Link", "Rename"].into_iter().for_each(|what| site.logged("guest eve", what));
+    sh(mount.dir(), "ln -s .. in/sub");
+    site.shell.fails("baton access set eve --path /in/sub/out", 2, "symbolic link");
+    sh(mount.dir(), "rm in/sub");
+    site.shell.fails("baton --key eve watch /", 7, "baton access set");
+    site.shell.fails("baton --key eve compute count /f", 7, "baton access set");
+    assert_eq!(site.shell.sh("baton --key eve ls /../.."), "f\n");
+    assert!(!site.shell.try_sh("baton --key eve status --json").out.contains(mount.dir().to_str().unwrap()));
+}
+
+/// A follower admits commands by itself, before the leader has seen their numbers.
+#[test]
+fn commands_with_false_numbers_bring_no_copies_and_hold_no_tokens() {
+    let site = Site::start(3);
+    let mount = site.cluster.mount();
+    sh(mount.dir(), "mkdir in out; touch out/f");
+    let [inside, outside, foreign] = ["in", "out", "out/f"].map(|path| ino(mount.path(path)));
+    let follower = site.cluster.address(site.cluster.leader() % 3 + 1);
+    let mut eve = Hostile::open(follower, &site.guest("eve", "--path /in"), 1);
+    let mkdir = |text| Mkdir { dir: inside, name: name(text), mode: 0o755 };
+    eve.act(mkdir("a")).unwrap();
+    let send_ahead = |eve: &mut Hostile, number| {
+        eve.copies.clear();
+        eventually("the follower holds the folder", SOON, || {
+            eve.lease();
+            eve.ask(GetAttr { ino: inside }).unwrap();
+            eve.copies.contains(&inside).then_some(())
+        });
+        let op =
+            Rename { dir: outside, name: name("f"), new_dir: inside, new_name: name("f"), how: RenameHow::Replace }
+                .into();
+        eve.tell(ToNode::Empty);
+        eve.tell(ToNode::Commands(vec![Command { session: eve.session, number, acked: number, cred: Cred::ROOT, op }]));
+        eve.lease();
+    };
+    send_ahead(&mut eve, 3);
+    eve.act(mkdir("b")).and(eve.act(mkdir("c"))).unwrap();
+    assert!(!eve.copies.contains(&outside) && !eve.copies.contains(&foreign));
+    send_ahead(&mut eve, 1 << 30);
+    sh_within(SOON, mount.dir(), "touch out/g; rm out/f");
+}
+
+#[test]
+fn a_handle_works_only_while_one_of_its_names_is_in_the_folder() {
+    let site = Site::start(1);
+    let mount = site.cluster.mount();
+    sh(mount.dir(), "mkdir -p in/d out; echo text > in/d/f");
+    let (_open, file) = (std::fs::File::open(mount.path("in/d/f")).unwrap(), ino(mount.path("in/d/f")));
+    let mut eve = Hostile::open(site.cluster.address(1), &site.guest("eve", "--path /in"), 1);
+    for (line, is_inside) in [
+        ("mv in/d out", false),
+        ("mv out/d/f in", true),
+        ("ln in/f out/a", true),
+        ("ln in/f out/b; mv out/a out/c; rm out/c", true),
+        ("touch in/new; mv in/new in/f", false),
+        ("ln out/b in/g; mv out/b out/e", true),
+        ("mv in/g out/g", false),
+        ("ln out/g in/h; rm in/h", false),
+        ("rm out/e out/g", false),
+    ] {
+        sh(mount.dir(), line);
+        let expected = (!is_inside).then_some(Errno::EACCES);
+        assert_eq!((eve.ask(read(file)).err(), eve.act(write(file)).err()), (expected, expected), "after {line}");
+    }
+    site.cluster.assert_sound();
+}
+
+#[test]
+fn a_squashed_mount_gains_nothing_by_claiming_other_users() {
+    if !is_root() {
+        return skip("only root can make other users' files");
+    }
+    let mut site = Site::start(1);
+    let mount = site.cluster.mount();
+    sh(mount.dir(), "mkdir -m 700 closed; mkdir -m 777 tmp; echo text | tee roots bobs open closed/f");
+    sh(mount.dir(), "chmod 660 roots bobs; chown 1001:1001 bobs; chmod 666 closed/f");
+    let [roots, bobs, open, closed, hidden, tmp] =
+        ["roots", "bobs", "open", "closed", "closed/f", "tmp"].map(|path| ino(mount.path(path)));
+    for (guest, rights, uid) in [("eve", "--no-root", 65_534), ("mallory", "--as-user 1000:1000", 1000)] {
+        let mut eve = Hostile::open(site.cluster.address(1), &site.guest(guest, rights), 1);
+        for file in [roots, hidden] {
+            assert_eq!(eve.ask(read(file)), Err(Errno::EACCES));
+            for op in changes_of(file, open).into_iter().chain([Link { ino: file, dir: tmp, name: name("l") }.into()]) {
+                assert_eq!(eve.act(op.clone()), Err(Errno::EACCES), "{op:?}");
+            }
+        }
+        assert_eq!(eve.ask(list(closed)), Err(Errno::EACCES));
+        assert_eq!(eve.ask(Lookup { dir: closed, name: LookupName::Name(name("f")) }), Err(Errno::EACCES));
+        let made = eve.act(Mkdir { dir: tmp, name: name(guest), mode: 0o755 });
+        assert!(matches!(&made, Ok(Answer::Attr(made)) if (made.uid, made.gid) == (uid, uid)), "{made:?}");
+        sh(mount.dir(), "chmod 4777 open");
+        eve.act(write(open)).unwrap();
+        assert_eq!(sh(mount.dir(), "stat -c %a open"), "777\n");
+        eve.claims = Cred { uid: 1001, gid: 1001, groups: Some(vec![0]) };
+        assert_eq!(eve.ask(Open { ino: roots, read: true, write: false, exec: false }), Err(Errno::EACCES));
+        assert_eq!(eve.ask(read(bobs)).is_ok(), rights == "--no-root");
+        site.logged(&format!("guest {guest}"), "ReadLayout");
+    }
+}
+
+#[test]
+fn a_read_only_mount_changes_nothing() {
+    let mut site = Site::start(1);
+    site.shell.sh("echo text > f; baton put f /");
+    let (mount, guest) = (site.mount("bob", "--read-only"), site.guest("eve", ""));
+    assert!(try_sh(mount.dir(), "flock -s f cat f; touch g").err.contains("Read-only"));
+    let (file, address) = (ino(mount.path("f")), site.cluster.addresses());
+    let mut before = Hostile::open(&address, &guest, 1);
+    site.shell.sh("baton access set eve --read-only");
+    assert!(before.act(write(file)).is_err(), "a session from before the change");
+    let mut eve = Hostile::open(&address, &guest, 2);
+    for op in changes_of(file, file).into_iter().chain([Unlink { dir: Ino::ROOT, name: name("f") }.into()]) {
+        assert_eq!(eve.act(op.clone()), Err(Errno::EROFS), "{op:?}");
+    }
+    assert!(!eve.puts(SliceId { session: eve.session, number: 1 }, "evil", false));
+    assert_eq!(call(&connect(&address, &guest), "Compute/Run"), Code::PermissionDenied);
+    assert_eq!(sh(mount.dir(), "cat f"), "text\n");
+    site.logged("guest eve", "Unlink");
+}
+
+#[test]
+fn programs_work_in_a_restricted_mount_while_its_node_is_lost() {
+    let mut site = Site::start(3);
+    sh(site.cluster.mount().dir(), "mkdir -m 777 in; touch out");
+    let mount = site.mount("laptop", "--path /in --no-root");
+    sh(mount.dir(), "mkdir -p a/b; dd if=/dev/urandom of=a/b/f bs=1M count=3; ln a/b/f g; ln g h; rm h; chmod 444 g");
+    let (leader, open) = (site.cluster.leader(), std::fs::File::open(mount.path("g")).unwrap());
+    site.cluster.kill(leader);
+    eventually("another leader", SOON, || (site.cluster.leader() != leader).then_some(()));
+    assert_eq!(sh(mount.dir(), "cp g c; mv a d; flock c rm -r d g; ls"), "c\n");
+    assert_eq!(std::io::copy(&mut &open, &mut std::io::sink()).unwrap(), 3 << 20);
+    site.shell.sh(&format!("baton cat /in/c | cmp - {}", mount.path("c").display()));
+}
