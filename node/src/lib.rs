@@ -28,6 +28,8 @@ pub mod config;
 pub mod discovery;
 mod disk;
 mod events;
+#[cfg(test)]
+mod fuzz;
 mod handle;
 mod peers;
 mod random;

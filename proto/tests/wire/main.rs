@@ -1,6 +1,6 @@
 //! Tests of the wire format from the outside: a message arrives as it was sent, or it is refused.
 
 mod common;
-mod garbage;
+mod fuzz;
 mod refusals;
 mod round_trip;

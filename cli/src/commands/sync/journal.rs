@@ -238,6 +238,26 @@ mod tests {
         fs::remove_dir_all(folder).unwrap();
     }
 
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config::with_cases(16))]
+
+        #[test]
+        fn fuzz_a_damaged_journal_invents_nothing(at: proptest::sample::Index, byte: u8) {
+            let folder = tempfile::tempdir().unwrap();
+            let path = folder.path().join("state");
+            let whose = Whose { cluster: 7, here: ("/home/me".into(), 1), there: (b"/me".to_vec(), 2) };
+            let thing = |id| Thing { id, mode: 0o644, time: -5, body: Body::Link(b"a".to_vec()) };
+            let pair = Pair { here: thing(1), there: thing(2) };
+            Journal::open(&path, &whose).unwrap().0.note(b"a", Some(&pair)).unwrap();
+            let mut bytes = fs::read(&path).unwrap();
+            *at.get_mut(&mut bytes) = byte;
+            fs::write(&path, bytes).unwrap();
+            if let Ok((_, past)) = Journal::open(&path, &whose) {
+                assert!(past.last.iter().all(|(name, found)| name == b"a" && *found == pair));
+            }
+        }
+    }
+
     #[test]
     fn what_a_run_had_begun_is_known_to_the_next_one() {
         let folder = std::env::temp_dir().join(format!("baton-begun-{}", std::process::id()));
