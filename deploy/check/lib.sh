@@ -131,7 +131,8 @@ recipe() {
 # The pages are at the ports 7411, 7421 and 7431.
 cluster() {
     local n
-    export BATON_CLUSTER=127.0.0.1:7410
+    export BATON_CLUSTER=127.0.0.1:7410 BATON_SECRET_FILE=$work/secret
+    "$1" secret new >/dev/null
     for n in 1 2 3; do
         "$1" node --id $n --data "$work/node$n" --no-announce --regions 1=us-west,2=us-west,3=ireland \
             --peers 1=127.0.0.1:7410,2=127.0.0.1:7420,3=127.0.0.1:7430 &>"$work/node$n.log" &

@@ -1,8 +1,9 @@
-# Three nodes on one machine. The addresses are fixed, so that the host can mount the tree:
+# Three nodes on one machine. The addresses are fixed, so that the host can mount the tree. As root:
 #
 #     docker load -i baton-*-image-*.tar
+#     baton secret new secret && chown 740 secret
 #     docker compose up -d
-#     baton mount 10.74.0.11 /mnt/baton --background
+#     baton mount 10.74.0.11 /mnt/baton --background --secret secret
 #
 # The page is at http://10.74.0.11:7401/. Other containers get the tree as a volume: -v /mnt/baton:/data.
 x-node: &node
@@ -10,11 +11,13 @@ x-node: &node
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
+  secrets: [baton]
   security_opt: [no-new-privileges]
   entrypoint:
     - baton
     - node
     - --data=/var/lib/baton
+    - --secret=/run/secrets/baton
     - --peers=1=10.74.0.11:7400,2=10.74.0.12:7400,3=10.74.0.13:7400
 
 services:
@@ -33,6 +36,8 @@ services:
     command: [--id=3, "--metrics=10.74.0.13:7401"]
     volumes: ["node3:/var/lib/baton"]
     networks: { nodes: { ipv4_address: 10.74.0.13 } }
+
+secrets: { baton: { file: ./secret } }
 
 volumes: { node1: {}, node2: {}, node3: {} }
 

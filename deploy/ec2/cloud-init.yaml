@@ -21,11 +21,11 @@ write_files:
           echo "regions.$((n + 1)) = \"${nodes[n]#*=}\""
           if [[ $(ip address show to "${addresses[n]}") ]]; then echo "id = $((n + 1))"; fi
       done >>/etc/baton/node.toml
-      if grep -q '^id' /etc/baton/node.toml; then systemctl enable --now baton-node; fi
+      # The node starts when it has the secret. That is no part of the user data, which every local user can read.
+      if grep -q '^id' /etc/baton/node.toml; then systemctl enable baton-node; fi
 
       mkdir -p /mnt/baton
       baton mount --fstab "$(IFS=,; echo "${addresses[*]}")" /mnt/baton >>/etc/fstab
       systemctl daemon-reload
-      systemctl restart remote-fs.target
 runcmd:
   - [/usr/local/sbin/baton-first-boot]
