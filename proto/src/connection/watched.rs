@@ -22,7 +22,7 @@ use tokio::time::{Instant, Sleep, sleep};
 
 /// The most bytes that can precede a ping if the socket was full when the ping was due: one frame of HTTP/2, and the
 /// buffer of TLS.
-const FRAME: u64 = (16 + 65) * 1024;
+const BEFORE_PING: u64 = (16 + 65) * 1024;
 
 /// The time limits after which a connection counts as lost.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,7 @@ pub(super) struct Watched {
 struct Silence {
     /// The position of the end of the ping in the written bytes.
     ping: u64,
-    acknowledged: u64,
+    acknowledged: Option<u64>,
     /// The last time at which the other side acknowledged the ping or data before it.
     since: Instant,
 }
@@ -71,14 +71,16 @@ impl Watched {
         if now < ping_due {
             return Some(ping_due);
         }
-        let acknowledged = self.written - unacknowledged(self.socket).min(self.written);
-        let before_ping = if self.is_full { FRAME } else { 0 };
-        let silence =
-            self.silence.get_or_insert(Silence { ping: self.written + before_ping, acknowledged, since: now });
+        let Some(silence) = &mut self.silence else {
+            // Nearly every ping is answered at once, and a look at the kernel's tables takes milliseconds.
+            let ping = self.written + if self.is_full { BEFORE_PING } else { 0 };
+            self.silence = Some(Silence { ping, acknowledged: None, since: now });
+            return Some(now + self.limits.patience / 8);
+        };
         // Acknowledgements of data after the ping prove nothing: the kernel accepts data even if its process is
         // stopped.
-        if silence.acknowledged < acknowledged.min(silence.ping) {
-            silence.acknowledged = acknowledged;
+        let acknowledged = silence.ping.min(self.written.saturating_sub(unacknowledged(self.socket)));
+        if silence.acknowledged.replace(acknowledged).is_some_and(|before| before < acknowledged) {
             silence.since = now;
         }
         let lost = silence.since + self.limits.patience;
