@@ -1,7 +1,7 @@
 //! The settings of HTTP/2, on both sides.
 
 use super::socket::is_socket;
-use super::watched::Limits;
+use super::watched::{FRAME, Limits};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::{Endpoint, Error, Server};
@@ -24,6 +24,7 @@ pub(super) fn endpoint(address: &str, limits: Limits) -> Result<Endpoint, Error>
         .http2_keep_alive_interval(limits.ping_after)
         .keep_alive_timeout(timeout)
         .keep_alive_while_idle(true)
+        .max_frame_size(FRAME)
         .initial_connection_window_size(WINDOW)
         .initial_stream_window_size(WINDOW))
 }
@@ -33,6 +34,7 @@ pub fn server(limits: Limits) -> Server {
     Server::builder()
         .http2_keepalive_interval(Some(limits.ping_after))
         .http2_keepalive_timeout(Some(NEVER))
+        .max_frame_size(FRAME)
         .initial_connection_window_size(WINDOW)
         .initial_stream_window_size(WINDOW)
 }

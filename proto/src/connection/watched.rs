@@ -20,9 +20,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep};
 
+/// The largest frame of HTTP/2. Each frame costs a system call on both sides, and the default is 16 KiB.
+pub(super) const FRAME: u32 = 256 << 10;
 /// The most bytes that can precede a ping if the socket was full when the ping was due: one frame of HTTP/2, and the
 /// buffer of TLS.
-const BEFORE_PING: u64 = (16 + 65) * 1024;
+const BEFORE_PING: u64 = FRAME as u64 + 65 * 1024;
 
 /// The time limits after which a connection counts as lost.
 #[derive(Clone, Copy, Debug)]
