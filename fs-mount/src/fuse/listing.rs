@@ -141,7 +141,8 @@ impl<C: Caller, P: Page> Filling<C, P> {
     fn take(mut self, result: Result<Done, Errno>) {
         match result {
             Ok(Done::Answer(Answer::Listing { entries, end })) => {
-                let end = end || entries.is_empty();
+                // A further question for the last few places of a page would cost as much as this one.
+                let end = end || entries.is_empty() || entries.len() >= P::ROOM as usize;
                 for entry in &entries {
                     match self.page.is_full_for(entry) {
                         Ok(true) => return self.page.send(),
