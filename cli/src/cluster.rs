@@ -100,6 +100,7 @@ impl Cluster {
         let name = names::client(Path::new(&format!("baton[{}]", std::process::id())));
         let patience = Patience { soft: true, ..Patience::default() };
         let client = Client::new(ClientOptions { client: name.clone(), patience });
+        client.set_caching(Tree::CACHING);
         let options =
             GrpcOptions { addresses: addresses.clone(), credentials: credentials::mine(), cache_bytes: CACHE_BYTES };
         let link = GrpcLink::start(&client, options).map_err(Failure::io("start the connection's thread"))?;

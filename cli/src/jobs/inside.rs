@@ -26,6 +26,7 @@ impl Inside {
     /// Connects to the node. `baton status` shows the client under this name.
     pub(super) fn connect(node: &NodeHandle, on: &Handle, name: &str) -> Result<Inside, Trouble> {
         let client = Client::new(ClientOptions { client: names::client(Path::new(name)), patience: PATIENCE });
+        client.set_caching(Tree::CACHING);
         let link = LocalLink::beside(&client, node.clone(), on.clone());
         let inside = Inside { client, _link: link };
         if inside.client.wait_ready(READY) {

@@ -35,7 +35,6 @@ use std::sync::Arc;
 
 /// The most symbolic links that are followed in one path: Linux's own limit.
 const LINKS_MAX: usize = 40;
-const CACHING: Caching = Caching { bytes: 16 << 20, listings: false };
 
 /// The cluster's tree, as one user may see and change it.
 pub struct Tree {
@@ -73,6 +72,9 @@ impl Drop for OpenFile<'_> {
 }
 
 impl Tree {
+    /// The cache that suits a client without a kernel.
+    pub const CACHING: Caching = Caching { bytes: 16 << 20, listings: false };
+
     /// Returns the tree for the user who runs this process. The client must have a link.
     pub fn new(client: Arc<Client>) -> Tree {
         let (uid, gid) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
@@ -81,7 +83,6 @@ impl Tree {
 
     /// Returns the tree for another user. The client must know this user's groups ([`Client::set_groups`]).
     pub fn as_user(client: Arc<Client>, uid: u32, gid: u32) -> Tree {
-        client.set_caching(CACHING);
         Tree { client, who: Who { uid, gid, pid: std::process::id() }, room: Room::default() }
     }
 

@@ -8,6 +8,7 @@ use crate::failure::Failure;
 use crate::metrics::Page;
 use crate::say::{complain, say};
 use crate::{background, guard, names, signals, systemd, web};
+use baton_core::mount::Caching;
 use baton_fs_mount::fuse::{self, MountOptions, Root, Source};
 use baton_fs_mount::tree::{Tree, TreePath};
 use baton_fs_mount::{Calls, Client, ClientOptions, GrpcLink, GrpcOptions};
@@ -26,7 +27,7 @@ use std::time::{Duration, Instant};
 pub(crate) fn fuse_threads() -> usize {
     std::thread::available_parallelism().map_or(2, |cores| cores.get().clamp(2, 4))
 }
-const CACHE_BYTES: u64 = 128 << 20;
+
 /// During a shutdown, a call that has waited for this long makes all calls fail. Its program could not even be killed
 /// otherwise, and systemd would wait for minutes.
 const STUCK: Duration = Duration::from_secs(10);
@@ -48,7 +49,8 @@ pub(crate) struct Mount {
     other: Option<OsString>,
     /// Mount options, separated by commas: allow_other, nonempty, ro, suid, dev; timeout=SECONDS (30) and hard or soft:
     /// after this time without an answer, a soft mount gives its programs ETIMEDOUT; a hard one (the default) logs that
-    /// and waits on; wait=SECONDS (15) for the first answer; noexec; secret=FILE, key=FILE, plaintext
+    /// and waits on; wait=SECONDS (15) for the first answer; noexec; cache=SIZE (256M) of memory for names,
+    /// attributes and data; secret=FILE, key=FILE, plaintext
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<String>,
     /// Use this invitation from `baton invite` first. Later mounts find the key that it has admitted
@@ -70,7 +72,7 @@ pub(crate) struct Mount {
 
 impl Mount {
     pub(crate) fn run(self, keys: Told) -> Result<(), Failure> {
-        let Options { mount: options, patience, wait, keys: in_options } = Options::parse(&self.options)?;
+        let Options { mount: options, patience, wait, keys: in_options, cache } = Options::parse(&self.options)?;
         let (named, mountpoint) = sorted(self.one, self.other)?;
         if self.background && !background::is_child() {
             background::start(std::env::args_os().skip(1).collect())?.iter().for_each(|line| say!("{line}"));
@@ -99,8 +101,12 @@ impl Mount {
         let options = MountOptions { source, ..options };
         let mountpoint = fuse::prepare(Path::new(&mountpoint), &options)?;
         let client = Client::new(ClientOptions { client: names::client(&mountpoint), patience });
-        let grpc =
-            GrpcOptions { addresses: addresses.clone(), credentials: credentials::mine(), cache_bytes: CACHE_BYTES };
+        client.set_caching(Caching { bytes: cache / 2, listings: true });
+        let grpc = GrpcOptions {
+            addresses: addresses.clone(),
+            credentials: credentials::mine(),
+            cache_bytes: cache as u64 / 2,
+        };
         let link = GrpcLink::start(&client, grpc).map_err(Failure::io("start the connection's thread"))?;
         let serve_until_end = || {
             serve_metrics(&self.metrics, &client, &mountpoint)?;

@@ -2,7 +2,7 @@
 
 use crate::credentials::Told;
 use crate::failure::Failure;
-use baton_core::mount::Patience;
+use baton_core::mount::{Caching, Patience};
 use baton_fs_mount::fuse::MountOptions;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,7 +33,7 @@ const IGNORED: [&str; 21] = [
     "default_permissions",
 ];
 const KNOWN: &str = "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, exec, noexec, timeout=SECONDS, hard, soft, wait=SECONDS, \
-     secret=FILE, key=FILE, plaintext";
+     cache=SIZE, secret=FILE, key=FILE, plaintext";
 
 pub(super) struct Options {
     pub(super) mount: MountOptions,
@@ -42,6 +42,15 @@ pub(super) struct Options {
     /// The time for a first answer. After that, the mount is given up.
     pub(super) wait: Duration,
     pub(super) keys: Told,
+    /// The bytes of memory for caches: one half for names and attributes, the other for file data.
+    pub(super) cache: usize,
+}
+
+/// Parses the size of the caches, such as `64M` or `2G`.
+fn cache_size(text: &str) -> Result<usize, Failure> {
+    let scaled = |units: [char; 2], unit: usize| text.strip_suffix(units)?.parse::<usize>().ok()?.checked_mul(unit);
+    let size = scaled(['M', 'm'], 1 << 20).or_else(|| scaled(['G', 'g'], 1 << 30)).filter(|size| *size >= 16 << 20);
+    size.ok_or_else(|| Failure::Usage(format!("-o cache={text}: expected a size such as 512M or 2G, 16M at least")))
 }
 
 /// Returns the option that names these credentials.
@@ -54,7 +63,7 @@ impl Options {
     /// Parses options. Of two that contradict each other, the later one counts.
     pub(super) fn parse(options: &[String]) -> Result<Options, Failure> {
         let (mut mount, mut patience, mut wait) = (MountOptions::default(), Patience::default(), 15);
-        let mut keys = Told::default();
+        let (mut keys, mut cache) = (Told::default(), 2 * Caching::default().bytes);
         for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             let seconds = || match value.parse() {
@@ -73,6 +82,7 @@ impl Options {
                 ("secret", file) => keys = Told { secret: Some(file.into()), ..Told::default() },
                 ("key", file) => keys = Told { key: Some(file.into()), ..Told::default() },
                 ("plaintext", "") => keys = Told { plaintext: true, ..Told::default() },
+                ("cache", size) => cache = cache_size(size)?,
                 ("wait", _) => wait = seconds()?,
                 ("remount", "") => {
                     return Err(Failure::Usage("-o remount is not supported: unmount, and mount again".into()));
@@ -81,6 +91,6 @@ impl Options {
                 _ => return Err(Failure::Usage(format!("-o {option}: no such option; there are {KNOWN}"))),
             }
         }
-        Ok(Options { mount, patience, wait: Duration::from_secs(wait), keys })
+        Ok(Options { mount, patience, wait: Duration::from_secs(wait), keys, cache })
     }
 }

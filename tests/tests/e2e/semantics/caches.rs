@@ -492,7 +492,7 @@ fn a_tree_that_is_copied_here_is_the_same_there() {
 }
 
 /// Returns the sum of a metric's lines that have none of these kinds.
-fn sum_without(page: &str, metric: &str, kinds: &[&str]) -> u64 {
+pub(super) fn sum_without(page: &str, metric: &str, kinds: &[&str]) -> u64 {
     let lines = page.lines().filter(|line| line.starts_with(&format!("{metric}{{")));
     let counted = lines.filter(|line| !kinds.iter().any(|kind| line.contains(&format!("kind=\"{kind}\""))));
     counted.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()

@@ -1,0 +1,45 @@
+//! Programs that look at many files ask few questions, and see nothing old.
+
+use super::caches::sum_without;
+use baton_tests::harness::{Cluster, Delay, Mount, Place, eventually_ok, sh};
+use std::time::{Duration, Instant};
+
+/// On a busy machine a lease may run out in the middle of a look. So new mounts try again, for this long.
+const TRIES_FOR: Duration = Duration::from_secs(60);
+
+fn metric(mount: &Mount, name: &str) -> u64 {
+    sum_without(&mount.metrics(), &format!("baton_mount_{name}"), &[])
+}
+
+#[test]
+fn a_directory_larger_than_the_cache_comes_in_bulk() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "many");
+    place.sh("mkdir many; cd many; seq 8000 | xargs touch; baton put . $T");
+    let (leader, options) = (cluster.address(cluster.leader()), ["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
+    let mount = eventually_ok(TRIES_FOR, || {
+        let mount = Mount::start_with(&format!("{leader}:/many"), &options);
+        assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "8000\n");
+        let (asked, copies) = (metric(&mount, "asked_total"), metric(&mount, "copies"));
+        assert!(asked > 0 && copies < 3 * 8_000, "{}", mount.metrics());
+        if asked < 800 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
+    });
+    place.sh("for name in 1 4000 8000; do baton append $T/$name text; done");
+    assert_eq!(sh(mount.dir(), "find . -type f -size +0 | sort"), "./1\n./4000\n./8000\n");
+}
+
+#[test]
+fn a_walk_far_from_the_nodes_waits_for_few_of_its_directories() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "tree");
+    place.sh("for d in $(seq 20); do mkdir $d; (cd $d; seq 10 | xargs touch); done; baton put . $T");
+    let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
+    eventually_ok(TRIES_FOR, || {
+        let mount = Mount::start_with(&far, &["--metrics", "127.0.0.1:0"]);
+        let began = Instant::now();
+        assert_eq!(sh(mount.dir(), "ls -lR tree | grep -c ^-"), "200\n");
+        let (took, asked) = (began.elapsed(), metric(&mount, "asked_total"));
+        println!("ls -lR took {took:?}, and waited for {asked} answers");
+        (1..15).contains(&asked).then_some(()).ok_or(format!("{asked} questions are too many"))
+    });
+}
