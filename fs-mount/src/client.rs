@@ -377,7 +377,7 @@ impl Client {
                         tracing::warn!(
                             pid,
                             "the groups of a program cannot be read from /proc/{pid}/status (0: a program of another pid \
-                             namespace); what depends on them is refused with EACCES, also from now on"
+                             namespace); calls that depend on them fail with EACCES. This is logged only once"
                         );
                     });
                 }

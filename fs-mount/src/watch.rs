@@ -95,7 +95,7 @@ impl Watch {
                     return Ok(batch);
                 }
                 Err(bad) => {
-                    tracing::warn!("a node told of changes in a way that is wrong: {bad}; another one is asked")
+                    tracing::warn!("a node sent an invalid list of changes: {bad}; another one is asked")
                 }
             }
         }
@@ -127,7 +127,7 @@ impl Watch {
             }
             if !warned && began.elapsed() > FOUND_WITHIN {
                 warned = true;
-                tracing::warn!("no node tells of changes: {whys}; still trying, and nothing is missed meanwhile");
+                tracing::warn!("no node reports changes: {whys}; still trying, and nothing is missed meanwhile");
             }
             tokio::time::sleep(AGAIN_AFTER).await;
         }

@@ -21,10 +21,10 @@ use tonic::Code;
 pub(crate) struct Fsck {
     #[command(flatten)]
     cluster: Named,
-    /// Check every node, compare their states, read every copy of every slice back from its disk and compare these too
+    /// Check every node, compare their states, read every replica of every slice back from its disk and compare these too
     #[arg(long)]
     deep: bool,
-    /// With --deep: fetch copies that are damaged or missing from a node that has a good one
+    /// With --deep: fetch replicas that are damaged or missing from a node that has a good one
     #[arg(long, requires = "deep")]
     mend: bool,
     /// Print JSON, for programs
@@ -67,14 +67,14 @@ impl Fsck {
         if self.json {
             let row = json!({
                 "inodes": found.inodes, "extents": found.extents, "slices": found.slices,
-                "slice_bytes": found.slice_bytes, "copies": found.replicas, "mended": found.mended,
+                "slice_bytes": found.slice_bytes, "replicas": found.replicas, "mended": found.mended,
                 "problems": found.problems,
             });
             return say!("{row}");
         }
         say!("{} inodes, {} extents, {} slices", found.inodes, found.extents, found.slices);
         if self.deep {
-            say!("{} copies of slices read back, {} mended", found.replicas, found.mended);
+            say!("{} replicas read back, {} mended", found.replicas, found.mended);
         }
         for problem in &found.problems {
             say!("{problem}");
@@ -110,14 +110,14 @@ async fn deep(addresses: &[String], mend: bool, live: bool) -> Result<Found, Fai
             found.replicas += 1;
             found.mended += u64::from(replica.mended);
             if live && found.replicas.is_multiple_of(100) {
-                say_now!("\r\x1b[Knode {node}: {} copies read back", found.replicas);
+                say_now!("\r\x1b[Knode {node}: {} replicas read back", found.replicas);
             }
             let id = (replica.session, replica.number);
             match replica.checksum {
                 Some(checksum) => checksums.entry(id).or_default().entry(checksum).or_default().push(*node),
-                None => {
-                    found.problems.push(format!("node {node}'s copy of slice {}.{} is {}", id.0, id.1, replica.problem))
-                }
+                None => found
+                    .problems
+                    .push(format!("node {node}'s replica of slice {}.{} is {}", id.0, id.1, replica.problem)),
             }
         };
         if let Err(why) = verify(address, mend, each).await {
@@ -161,8 +161,7 @@ async fn states(nodes: &[(u64, String)], addresses: &[String]) -> Result<Found, 
             return Ok(compared(checks));
         }
     }
-    let why =
-        "the nodes' states were not looked at: no entry was found that all of them come to. Try when less is written";
+    let why = "the nodes' states were not compared, because they reached no common entry. Try again under less load";
     Ok(Found { problems: vec![why.into()], ..Found::default() })
 }
 

@@ -33,7 +33,7 @@ enum Sub {
 
 /// Remove a node for good, after its data was copied to the others
 ///
-/// The node may be dead: then the others make the copies that it had. The command says how many slices are still to be
+/// The node may be dead: then the others make the replicas that it had. The command says how many slices are still to be
 /// copied, and returns when the node is removed. If you interrupt the command, the removal goes on. The node's process
 /// ends by itself, and its number is never used again.
 ///
@@ -48,7 +48,7 @@ struct Rm {
     /// Return at once, and let the removal go on
     #[arg(long)]
     no_wait: bool,
-    /// Do not wait for copies that cannot be made. Data that only this node has, or that no node has any more, is lost
+    /// Do not wait for replicas that cannot be made. Data that only this node has, or that no node has any more, is lost
     #[arg(long, conflicts_with = "no_wait")]
     lose_data: bool,
 }

@@ -206,11 +206,9 @@ fn in_region(known: &[NodeStatus], region: &str) -> Result<Vec<NodeId>, Failure>
 fn refused(files: &Files, errno: Errno) -> Failure {
     Failure::Failed(match errno {
         Errno::EPERM => "only root may say where files lie".into(),
-        Errno::ENOENT => format!("there is no rule for {files}; baton place ls shows those that there are"),
+        Errno::ENOENT => format!("there is no rule for {files}; baton place ls lists them"),
         Errno::ENOSPC => format!("there are {} rules already: remove one first", baton_core::limits::RULES_MAX),
-        Errno::ENXIO => {
-            "one of the nodes was removed from the cluster a moment ago; baton status shows those that there are".into()
-        }
+        Errno::ENXIO => "one of the nodes was removed from the cluster a moment ago; baton status lists them".into(),
         errno => format!("the rule for {files} was not changed: {errno}"),
     })
 }

@@ -117,7 +117,7 @@ impl Who {
 async fn inode(addresses: &[String], path: &Path) -> Result<u64, Failure> {
     let (cannot, name) = (Failure::io(format!("look at {}", path.display())), path.display());
     let Some(file) = mounted_file(path).map_err(cannot)? else {
-        let why = "it does not lie on a mount of Baton's";
+        let why = "it does not lie on a Baton mount";
         return Err(Failure::Usage(format!("{name} is no file of this cluster: {why}")));
     };
     let other = cluster_at(&names::addresses(&file.source).unwrap_or_default()).await;

@@ -70,7 +70,7 @@ fn begin(host: &Host, records: &Records, number: u32) -> Result<Option<(JobRecor
             return true;
         }
         if record.attempt == ATTEMPTS_MAX {
-            fail(record, &format!("{ATTEMPTS_MAX} times a node began with it and did not come to its end"));
+            fail(record, &format!("nodes began the job {ATTEMPTS_MAX} times, and none finished it"));
             return true;
         }
         record.state = JobState::Running.into();

@@ -143,11 +143,11 @@ impl Records {
             if !change(&mut record) {
                 return Ok(None);
             }
-            if file.replace(record.encode_to_vec().into()).map_err(cannot("note how it is with job", number))? {
+            if file.replace(record.encode_to_vec().into()).map_err(cannot("record the state of job", number))? {
                 return Ok(Some(record));
             }
         }
-        Err(busy("note how it is with a job"))
+        Err(busy("record the state of a job"))
     }
 
     /// Locks a job for as long as the returned file lives. Returns `None` if another node has the job.

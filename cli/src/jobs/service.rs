@@ -74,7 +74,7 @@ impl Service {
 }
 
 fn who(caller: Option<JobCaller>) -> Result<JobCaller, Status> {
-    caller.ok_or_else(|| Status::invalid_argument("the request does not say whose it is"))
+    caller.ok_or_else(|| Status::invalid_argument("the request names no user"))
 }
 
 /// Stores a job, has a node carry it out, and tells the caller about it.

@@ -76,7 +76,7 @@ impl Task {
                 "a job may have {most} KiB: put numbers into a file, and name folders, not files"
             )));
         }
-        let caller = job.caller.clone().ok_or_else(|| wrong("the job does not say whose it is"))?;
+        let caller = job.caller.clone().ok_or_else(|| wrong("the job names no user"))?;
         let files = job.inputs.iter().map(File::of).collect::<Result<Vec<File>, Trouble>>()?;
         let function = match job.function() {
             JobFunction::Unspecified => return Err(wrong("this node does not know the function")),

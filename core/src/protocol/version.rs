@@ -50,7 +50,7 @@ impl fmt::Display for Unspoken {
                 write!(f, "entry {index} of the log was written by version {found} of the format")?
             }
             Written::State => write!(f, "the state was written by version {found} of the format")?,
-            Written::Folder => write!(f, "it holds what version {found} of the format wrote")?,
+            Written::Folder => write!(f, "it was written by version {found} of the format")?,
         }
         let again = "Nothing was touched";
         if found > newest {

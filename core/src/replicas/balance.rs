@@ -240,7 +240,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_ends_and_no_node_keeps_a_slice_twice(
+        fn balancing_ends_and_no_node_keeps_a_slice_twice(
             free in prop::collection::vec(1_u64..2_000, 4..7),
             named in prop::collection::btree_set(1_u64..7, 1..4),
             replicas in prop::option::of(1_u32..4),

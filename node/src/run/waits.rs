@@ -43,7 +43,7 @@ impl Watch {
                 ?object,
                 mount,
                 seconds,
-                "waiting for {keeper} to give its copy back, which it was asked to {asked} s ago"
+                "waiting for {keeper} to give its copy back, which was recalled {asked} s ago"
             );
         }
     }

@@ -17,7 +17,7 @@ pub enum NodeError {
     Thread(std::io::Error),
     #[error(transparent)]
     Stopped(#[from] Stopped),
-    #[error("the node's thread ended in a panic; its message stands above")]
+    #[error("the node's thread ended in a panic; the message is above")]
     Panicked,
 }
 

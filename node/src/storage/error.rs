@@ -42,7 +42,7 @@ pub enum StorageError {
     #[error("refused to {what} {path}: {why}. This is a mistake in baton, not in the disk; nothing was written")]
     Refused { what: &'static str, path: PathBuf, why: String },
     #[error(
-        "cannot {what} {path}: an earlier write to it failed, and what is on the disk is not known. Start the node again"
+        "cannot {what} {path}: an earlier write to it failed, and the contents of the disk are unknown. Start the node again"
     )]
     Failed { what: &'static str, path: PathBuf },
 }

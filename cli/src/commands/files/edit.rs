@@ -156,7 +156,7 @@ impl Draft {
     /// Keeps the draft if the person changed it, so that no typed text is lost.
     fn keep(&self, old: &[u8]) {
         if fs::read(&self.file).is_ok_and(|new| new != old) {
-            complain!("what you saved is in {}", self.file.display());
+            complain!("your text is saved in {}", self.file.display());
             self.kept.set(true);
         }
     }

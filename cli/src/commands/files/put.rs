@@ -77,7 +77,7 @@ impl OnFiles for Put {
         let sender = Sender { at, progress: Progress::start(self.usual.json) };
         if from == [Path::new("-")] {
             if is_folder {
-                return Err(Failure::Usage(format!("{to} is a folder: what comes from standard input needs a name")));
+                return Err(Failure::Usage(format!("{to} is a folder: name a file for the standard input")));
             }
             return sender.stream(&to);
         }

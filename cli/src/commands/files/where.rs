@@ -112,7 +112,7 @@ fn print(path: &str, attr: &Attr, lies: &Lies, rule: Option<&(Files, Rule)>, use
     for (nodes, bytes) in &lies.on {
         let (primary, others) = nodes.split_first().map_or((0, &[][..]), |(first, others)| (*first, others));
         let others: Vec<String> = others.iter().map(u64::to_string).collect();
-        let others = if others.is_empty() { String::new() } else { format!(", copies on {}", others.join(", ")) };
+        let others = if others.is_empty() { String::new() } else { format!(", replicas on {}", others.join(", ")) };
         say!("  {:>6}  primary on node {primary}{others}", listed::bytes(*bytes, true));
     }
     if lies.holes > 0 {

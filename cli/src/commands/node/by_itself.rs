@@ -168,10 +168,10 @@ fn nothing_to_do(data: &Path) -> Failure {
     let clusters = local_network::all().unwrap_or_default();
     let answers = match clusters.is_empty() {
         true => "No cluster answers on the local network".to_owned(),
-        false => format!("On the local network answer:{}", local_network::listed(&clusters)),
+        false => format!("These clusters answer on the local network:{}", local_network::listed(&clusters)),
     };
     Failure::Usage(format!(
-        "{data} holds no node yet, and nothing says to which cluster this one is to belong. {answers}\nTo join a cluster:  baton node \
+        "{data} holds no node yet, and no cluster was named. {answers}\nTo join a cluster:  baton node \
          --join [ADDR] --data {data}\nTo begin a new one: baton node --new --data {data}"
     ))
 }

@@ -218,7 +218,7 @@ impl Engine {
         let mut is_any = false;
         for (side, kept) in [(Side::Here, here), (Side::There, there)] {
             let kept = kept.unwrap_or_else(|why| {
-                self.report.trouble(&trouble(b"what was written late", &why));
+                self.report.trouble(&trouble(b"data that was written late", &why));
                 Vec::new()
             });
             for (name, beside) in &kept {
@@ -337,7 +337,7 @@ impl Engine {
     fn carry_out(&mut self, steps: Vec<Step>) -> Result<(), Failure> {
         let session = self.hands.there.session();
         if let Some(session) = session.filter(|_| session != self.session) {
-            self.hands.journal.speaks(session).map_err(Failure::io("write down what is in step"))?;
+            self.hands.journal.speaks(session).map_err(Failure::io("record the state of both folders"))?;
             self.session = Some(session);
         }
         let (agreed, steps): (Vec<Step>, Vec<Step>) = steps.into_iter().partition(|step| step.on().is_none());
@@ -346,7 +346,7 @@ impl Engine {
         }
         if !agreed.is_empty() {
             for path in self.states.forget_moved(&agreed) {
-                self.hands.journal.note(&path, None).map_err(Failure::io("write down what is in step"))?;
+                self.hands.journal.note(&path, None).map_err(Failure::io("record the state of both folders"))?;
             }
         }
         let in_order = steps.iter().any(|step| matches!(step, Step::Rename { .. } | Step::Aside { .. }));
@@ -382,7 +382,7 @@ impl Engine {
             let outcome = self.hands.carry_out(step, &self.states, self.may_grow(step));
             self.ended(step, outcome)?;
         }
-        self.hands.journal.flush().map_err(Failure::io("write down what is in step"))
+        self.hands.journal.flush().map_err(Failure::io("record the state of both folders"))
     }
 
     fn many(&mut self, steps: Vec<&Step>) -> Result<(), Failure> {
@@ -399,7 +399,7 @@ impl Engine {
             for (step, outcome) in unpoisoned(ended.into_inner()) {
                 self.ended(&step, outcome)?;
             }
-            self.hands.journal.flush().map_err(Failure::io("write down what is in step"))?;
+            self.hands.journal.flush().map_err(Failure::io("record the state of both folders"))?;
             if interrupted {
                 return Ok(());
             }
@@ -418,7 +418,7 @@ impl Engine {
                 self.report.did(step, &self.states);
                 for path in self.states.follow(step, done) {
                     let pair = self.states.last.get(&path);
-                    self.hands.journal.note(&path, pair).map_err(Failure::io("write down what is in step"))?;
+                    self.hands.journal.note(&path, pair).map_err(Failure::io("record the state of both folders"))?;
                 }
                 // Changes from just before the rename are reported under the old name. In a local folder, so are
                 // changes of the next moment. So the new name is looked at now, and again a little later.
@@ -435,7 +435,7 @@ impl Engine {
                     self.look_at(Side::There, path, true)?;
                 }
                 if let Some(path) = self.states.stays(step) {
-                    self.hands.journal.note(path, None).map_err(Failure::io("write down what is in step"))?;
+                    self.hands.journal.note(path, None).map_err(Failure::io("record the state of both folders"))?;
                 }
             }
             Err(why) => {

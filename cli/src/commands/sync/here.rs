@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_hidden_is_found_though_its_folder_was_renamed() {
+    fn a_hidden_file_is_found_though_its_folder_was_renamed() {
         let folder = std::env::temp_dir().join(format!("baton-hidden-{}", std::process::id()));
         fs::create_dir_all(folder.join("new/in")).unwrap();
         let here = Here::new(folder.clone());
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_program_writes_to_a_file_that_was_just_removed_gets_a_name_again() {
+    fn data_written_to_a_file_that_was_just_removed_gets_a_name_again() {
         use std::io::Write;
         let folder = std::env::temp_dir().join(format!("baton-late-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();

@@ -88,7 +88,7 @@ struct Writing {
 impl Journal {
     /// Opens a journal, and returns it with everything that is known of earlier runs with these folders.
     pub(super) fn open(path: &Path, whose: &Whose) -> Result<(Journal, Past), Failure> {
-        let cannot = |error| Failure::io(format!("keep what is in step in {}", path.display()))(error);
+        let cannot = |error| Failure::io(format!("keep the state of both folders in {}", path.display()))(error);
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder).map_err(cannot)?;
         }
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_in_step_is_known_to_the_next_run_of_the_same_folders() {
+    fn the_last_common_state_is_known_to_the_next_run_of_the_same_folders() {
         let folder = std::env::temp_dir().join(format!("baton-journal-{}", std::process::id()));
         let path = folder.join("state");
         let whose = Whose { cluster: 7, here: ("/home/me".into(), 1), there: (b"/me".to_vec(), 2) };
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_run_had_begun_is_known_to_the_next_one() {
+    fn the_unfinished_steps_of_a_run_are_known_to_the_next_one() {
         let folder = std::env::temp_dir().join(format!("baton-begun-{}", std::process::id()));
         let whose = Whose { cluster: 7, here: ("/home/me".into(), 1), there: (b"/me".to_vec(), 2) };
         let open = || Journal::open(&folder.join("state"), &whose).unwrap();

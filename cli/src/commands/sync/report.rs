@@ -57,7 +57,7 @@ impl Report {
     /// Reports the new name of data that was written to a file after the file had been replaced or removed.
     pub(super) fn late(&self, name: &Below, now: &Below) {
         let (name, now) = (String::from_utf8_lossy(name), String::from_utf8_lossy(now));
-        complain!("{name} was written to while it was replaced or removed: what was written is {now}");
+        complain!("{name} was written to while it was replaced or removed: the new data is in {now}");
     }
 
     pub(super) fn trouble(&mut self, what: &str) {

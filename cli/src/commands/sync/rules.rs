@@ -15,7 +15,7 @@ pub(super) struct Rules(Gitignore);
 
 impl Rules {
     pub(super) fn read(folder: &Path, excluded: &[String]) -> Result<Rules, Failure> {
-        let bad = |why: ignore::Error| Failure::Usage(format!("cannot understand what is to be left out: {why}"));
+        let bad = |why: ignore::Error| Failure::Usage(format!("cannot understand a pattern of excluded files: {why}"));
         let mut rules = GitignoreBuilder::new("");
         let file = folder.join(FILE);
         if file.exists()

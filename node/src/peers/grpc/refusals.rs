@@ -28,7 +28,7 @@ pub(super) fn end(reason: Refusal, peer: NodeId, identity: &Identity, address: &
 /// Returns the event that ends this node because another process with its number takes part.
 pub(super) fn doubled(me: NodeId) -> Event {
     Event::Misplaced(format!(
-        "another process is node {me}, and this one ends: if both took part, what was acknowledged would be lost. If this \
+        "another process is node {me}, and this one ends: if both took part, acknowledged changes would be lost. If this \
          machine was cloned or its data folder copied, start it with an empty folder and --join: it becomes a node of its \
          own. If the other one is the copy, stop that first, and start this one again"
     ))

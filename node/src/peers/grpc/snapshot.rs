@@ -14,7 +14,7 @@ pub(super) const GIVER_PATIENCE: Duration = Duration::from_secs(20);
 async fn within<T>(patience: Duration, answer: impl Future<Output = Result<T, tonic::Status>>) -> Result<T, String> {
     match tokio::time::timeout(patience, answer).await {
         Ok(answer) => answer.map_err(|status| status.to_string()),
-        Err(_) => Err(format!("whoever gives it said nothing for {patience:?}")),
+        Err(_) => Err(format!("the sending node was silent for {patience:?}")),
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
 
     /// The sender behaves as with a hanging disk: its connection works, but nothing comes.
     #[tokio::test]
-    async fn a_giver_that_says_nothing_is_given_up() {
+    async fn a_silent_sender_is_given_up() {
         let giver = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = giver.local_addr().unwrap().to_string();
         let _silent = tokio::spawn(async move { giver.accept().await });
@@ -61,6 +61,6 @@ mod tests {
         let request = SnapshotRequest { cluster: ClusterId(1), node: NodeId(2), index: 1 };
         let (tell, _told) = sync_channel(1);
         let fetched = fetch_snapshot(channel, request, &tell, Duration::from_millis(50)).await;
-        assert!(fetched.unwrap_err().contains("said nothing for 50ms"));
+        assert!(fetched.unwrap_err().contains("was silent for 50ms"));
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn health(status: &Status, nodes: &[NodeStatus], found: Option<&Found
     let stuck = found.and_then(|_| nowhere_to_replicate(nodes));
     if let Some(Found { survey, making, .. }) = found.filter(|found| found.survey.short > 0) {
         let (short, all, outlook) = (survey.short, survey.slices, outlook(stuck, making.left()));
-        lines.push(format!("{short} of {all} slices have fewer copies than they should; {outlook}"));
+        lines.push(format!("{short} of {all} slices have too few replicas; {outlook}"));
     }
     if let Some(Found { survey, moving, .. }) = found.filter(|found| found.survey.to_move > 0) {
         let (mib, outlook) = (survey.to_move.div_ceil(1 << 20), outlook(None, moving.left()));
@@ -77,7 +77,7 @@ fn outlook(waits: Option<&str>, left: Option<Duration>) -> String {
     match (waits, left) {
         (Some(why), _) => format!("waits: {why}"),
         (None, Some(left)) => to_go(left),
-        (None, None) => "how long is not known yet".into(),
+        (None, None) => "the remaining time is not known yet".into(),
     }
 }
 
@@ -95,23 +95,23 @@ fn nowhere_to_replicate(nodes: &[NodeStatus]) -> Option<&'static str> {
 fn reached(leads: bool, node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, address, .. } = node;
     if leads && !node.reachable {
-        let so = if node.away { ", and has not been for long: its copies do not count" } else { "" };
+        let so = if node.away { ", and has not been for long: its replicas do not count" } else { "" };
         return Some(format!("node {id} at {address} cannot be reached{so}"));
     }
-    node.away.then(|| format!("node {id} was away for long: its copies do not count before it has caught up"))
+    node.away.then(|| format!("node {id} was away for long: its replicas do not count before it has caught up"))
 }
 
 fn leaves(node: &NodeStatus, nodes: &[NodeStatus], stuck: Option<&str>, left: Option<Duration>) -> String {
     let id = node.id;
     let unsure = |other: &&NodeStatus| other.keeps_files() && !other.away && other.lacks != Some(0);
     match node.still_needed {
-        None => format!("node {id} leaves: not looked yet"),
+        None => format!("node {id} leaves: the scan of its slices is not finished"),
         Some(0) => match nodes.iter().find(unsure) {
             Some(other) => {
-                let why = format!("node {} has not found yet that it has all it should keep", other.id);
-                format!("node {id} leaves: no slices still to be copied; {}", outlook(Some(&why), None))
+                let why = format!("node {} has not finished checking its own slices", other.id);
+                format!("node {id} leaves: all its slices are copied; {}", outlook(Some(&why), None))
             }
-            None => format!("node {id} leaves: no slices still to be copied"),
+            None => format!("node {id} leaves: all its slices are copied"),
         },
         Some(slices) => format!("node {id} leaves: {slices} slices still to be copied; {}", outlook(stuck, left)),
     }
@@ -121,7 +121,7 @@ fn lacks(node: &NodeStatus, fetching: Fetching) -> Option<String> {
     let waits = match () {
         () if !node.reachable => Some("it cannot be reached"),
         () if has_full_disk(node) => Some("its disk is full"),
-        () if fetching.in_vain => Some("no node that can be reached has a good copy"),
+        () if fetching.in_vain => Some("no node that can be reached has a good replica"),
         () => None,
     };
     let outlook = outlook(waits, fetching.left_us.map(Duration::from_micros));
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn all_outlooks_use_the_same_words() {
         assert_eq!(outlook(None, MINUTES), "about 3 min to go");
-        assert_eq!(outlook(None, None), "how long is not known yet");
+        assert_eq!(outlook(None, None), "the remaining time is not known yet");
         assert_eq!(outlook(Some("no node has room"), MINUTES), "waits: no node has room");
     }
 
@@ -174,7 +174,7 @@ mod tests {
         let lost = |count, change, short| may_be_lost(true, &cluster(count, change), Some(&found(short))).unwrap();
         assert_eq!([2, 3, 4, 5, 6, 9].map(|count| lost(count, |_| {}, 0)), [0, 1, 1, 2, 2, 2]);
         assert_eq!([3, 5, 9].map(|count| lost(count, |node| node.reachable = false, 0)), [0, 1, 1]);
-        assert_eq!([3, 5, 9].map(|count| lost(count, |_| {}, 7)), [1, 1, 1], "some slices have two copies");
+        assert_eq!([3, 5, 9].map(|count| lost(count, |_| {}, 7)), [1, 1, 1], "some slices have two replicas");
         assert_eq!(lost(5, |node| node.lacks = Some(3), 0), 1, "its disk was replaced");
         assert_eq!(may_be_lost(true, &cluster(3, |_| {}), None), None, "it has not looked yet");
         assert_eq!(may_be_lost(false, &cluster(3, |_| {}), Some(&found(0))), None, "another one leads");
@@ -212,12 +212,15 @@ mod tests {
         let line = |node: &NodeStatus, fetching| lacks(node, fetching).unwrap();
         let lacks_40 = |outlook: &str| format!("node 3 lacks 40 slices that it should keep; {outlook}");
         assert_eq!(line(&node(3), fetching), lacks_40("about 3 min to go"));
-        assert_eq!(line(&node(3), Fetching { left_us: None, ..fetching }), lacks_40("how long is not known yet"));
+        assert_eq!(
+            line(&node(3), Fetching { left_us: None, ..fetching }),
+            lacks_40("the remaining time is not known yet")
+        );
         assert_eq!(line(&full(3), fetching), lacks_40("waits: its disk is full"));
         let gone = NodeStatus { reachable: false, ..full(3) };
         assert_eq!(line(&gone, fetching), lacks_40("waits: it cannot be reached"));
         let in_vain = Fetching { in_vain: true, ..fetching };
-        assert_eq!(line(&node(3), in_vain), lacks_40("waits: no node that can be reached has a good copy"));
+        assert_eq!(line(&node(3), in_vain), lacks_40("waits: no node that can be reached has a good replica"));
         assert_eq!(lacks(&node(3), Fetching::default()), None);
     }
 
@@ -226,12 +229,12 @@ mod tests {
         let leaving = |still_needed| NodeStatus { leaves: true, still_needed, ..node(4) };
         let nodes = |lacks| [node(1), node(2), NodeStatus { lacks, ..node(3) }];
         let line = |still_needed, lacks, stuck| leaves(&leaving(still_needed), &nodes(lacks), stuck, MINUTES);
-        assert_eq!(line(None, None, None), "node 4 leaves: not looked yet");
+        assert_eq!(line(None, None, None), "node 4 leaves: the scan of its slices is not finished");
         assert_eq!(line(Some(7), None, None), "node 4 leaves: 7 slices still to be copied; about 3 min to go");
         let full = line(Some(7), Some(0), Some("no node has room"));
         assert_eq!(full, "node 4 leaves: 7 slices still to be copied; waits: no node has room");
         let unsure = line(Some(0), Some(2), None);
-        assert!(unsure.ends_with("; waits: node 3 has not found yet that it has all it should keep"), "{unsure}");
-        assert_eq!(line(Some(0), Some(0), None), "node 4 leaves: no slices still to be copied");
+        assert!(unsure.ends_with("; waits: node 3 has not finished checking its own slices"), "{unsure}");
+        assert_eq!(line(Some(0), Some(0), None), "node 4 leaves: all its slices are copied");
     }
 }

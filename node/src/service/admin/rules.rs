@@ -17,7 +17,7 @@ pub(super) fn not_met(rules: &Rules, nodes: &[NodeStatus]) -> Vec<String> {
                 None => format!("on node {}", named(&rule.nodes)),
             };
             let troubles = troubles.join(", ");
-            lines.push(format!("{files} is to lie {place}, and {troubles}: as many copies lie elsewhere meanwhile"));
+            lines.push(format!("{files} is to lie {place}, and {troubles}: those replicas lie elsewhere meanwhile"));
         }
     }
     lines
@@ -57,12 +57,12 @@ mod tests {
             not_met(&Rules([(Files::new(b"*.mp3").unwrap(), rule)].into()), &nodes).join("; ")
         };
         assert_eq!(said(&[1, 3], None, None), "");
-        let away = "*.mp3 is to lie on node 1, 2, and node 2 cannot be reached: as many copies lie elsewhere meanwhile";
+        let away = "*.mp3 is to lie on node 1, 2, and node 2 cannot be reached: those replicas lie elsewhere meanwhile";
         assert_eq!(said(&[1, 2], None, None), away);
-        assert_eq!(said(&[1, 2], None, Some(1)), "", "one copy is enough there");
-        assert_eq!(said(&[1, 2, 3, 4], None, None), "", "three are left for three copies");
+        assert_eq!(said(&[1, 2], None, Some(1)), "", "one replica is enough there");
+        assert_eq!(said(&[1, 2, 3, 4], None, None), "", "three are left for three replicas");
         let computes = said(&[1, 5], None, None);
-        assert!(computes.contains("and node 5 keeps no files: as many copies lie elsewhere"), "{computes}");
+        assert!(computes.contains("and node 5 keeps no files: those replicas lie elsewhere"), "{computes}");
         let gone = said(&[9], Some("ireland"), None);
         assert!(gone.starts_with("*.mp3 is to lie in ireland, and node 9 was removed"), "{gone}");
     }

@@ -54,7 +54,7 @@ impl Identity {
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<(), FolderError> {
-        text::write(path, IDENTITY, "Whose data folder this is. Written by baton; do not edit.", self)
+        text::write(path, IDENTITY, "The owner of this data folder. Written by baton; do not edit.", self)
     }
 
     /// Returns the folder's cluster, if it has one. Refuses the folder of another node.

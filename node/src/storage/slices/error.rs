@@ -25,7 +25,7 @@ pub enum SliceError {
     #[error("cannot {what} {path}: {source}. Check the disk and the file's permissions")]
     Io { what: &'static str, path: PathBuf, source: io::Error },
     #[error(
-        "cannot store a slice in {path}: an earlier sync failed, and what is on the disk is not known. Start the node again"
+        "cannot store a slice in {path}: an earlier sync failed, and the contents of the disk are unknown. Start the node again"
     )]
     Failed { path: PathBuf },
 }

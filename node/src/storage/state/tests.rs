@@ -97,7 +97,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn it_answers_as_the_model_does(steps in proptest::collection::vec(any_step(), 1..40)) {
+    fn the_store_answers_as_the_model_does(steps in proptest::collection::vec(any_step(), 1..40)) {
         let dir = tempfile::tempdir().unwrap();
         let (mut state, mut model) = (open(&dir), Memory::default());
         for (at, step) in steps.into_iter().enumerate() {

@@ -110,7 +110,7 @@ fn processes(word: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_mount_in_the_background_keeps_nothing_of_who_started_it() {
+fn a_mount_in_the_background_keeps_nothing_of_its_parent() {
     let (cluster, _) = cluster();
     let here = folder("background");
     let (binary, addresses) = (baton().get_program().to_str().unwrap().to_owned(), cluster.addresses());

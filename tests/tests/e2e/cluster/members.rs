@@ -205,8 +205,8 @@ fn nobody_leaves_while_another_lacks_what_it_should_keep() {
         says(&lacks, " slices that it should keep; waits: its disk is full")
     });
     eventually("it is said for what the one that leaves waits", Duration::from_secs(30), || {
-        let why = format!("; waits: node {lost} has not found yet that it has all it should keep");
-        says(&format!("node {leaves} leaves: no slices still to be copied"), &why)
+        let why = format!("; waits: node {lost} has not finished checking its own slices");
+        says(&format!("node {leaves} leaves: all its slices are copied"), &why)
     });
     std::thread::sleep(Duration::from_secs(8)); // walks enough for everybody
     assert!(cluster.status(cluster.leader()).nodes.iter().any(|node| node.id == leaves), "it went");

@@ -20,7 +20,7 @@ fn tree_of(cluster: &Cluster, nodes: usize) -> BTreeMap<u64, u64> {
 /// next ones on both sides become neighbours. Files whose tokens no dead node held go on at once, the others when the
 /// leases are over.
 #[test]
-fn a3_plain_files_say_who_is_whose_neighbour() {
+fn a3_plain_files_give_the_addresses_and_the_tree() {
     let folder = folder("chain");
     let folders: Vec<_> = (1..=5).map(|id| folder.join(format!("node-{id}"))).collect();
     let mut cluster = Cluster::plan(&folders);

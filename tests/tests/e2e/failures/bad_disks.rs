@@ -453,7 +453,7 @@ fn a_deep_check_finds_a_damaged_replica_and_mends_it() {
     let victim = follower(&cluster);
     contents.damage(cluster.data(victim));
     let said = cluster.deep_check(&[]).expect_err("18 pieces are damaged");
-    assert!(said.contains(&format!("node {victim}'s copy of slice")) && said.contains("is damaged"), "{said}");
+    assert!(said.contains(&format!("node {victim}'s replica of slice")) && said.contains("is damaged"), "{said}");
     let said = cluster.deep_check(&["--mend"]).unwrap_or_else(|said| panic!("{said}"));
     assert!(said.contains(" mended"), "{said}");
     eventually("a deep check finds nothing", Duration::from_secs(10), || cluster.deep_check(&[]).ok());

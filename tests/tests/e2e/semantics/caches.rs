@@ -114,7 +114,7 @@ fn changes_by_one_mount_are_seen_by_the_other_despite_its_cache() {
 
 /// A change of a directory's mode counts on the other mount at once.
 #[test]
-fn a_door_that_is_closed_stays_closed_for_who_went_through() {
+fn a_closed_directory_keeps_out_a_user_who_was_in_it_before() {
     if !baton_tests::harness::is_root() {
         eprintln!("SKIPPED: only root can be somebody else");
         return;

@@ -14,12 +14,12 @@ const TRIES: usize = 12;
 /// notice.
 #[test]
 fn the_results_that_programs_see_are_linearizable_and_an_old_page_is_not() {
-    let why = (0..TRIES).find_map(|_| what_is_wrong_if_no_mount_was_stopped()).expect("old pages are seen");
+    let why = (0..TRIES).find_map(|_| fault_if_no_mount_was_stopped()).expect("old pages are seen");
     assert!(why.contains("is not linearizable"), "{why}");
     println!("as if none had been stopped: {why}");
 }
 
-fn what_is_wrong_if_no_mount_was_stopped() -> Option<String> {
+fn fault_if_no_mount_was_stopped() -> Option<String> {
     let mut recorders = Recorders::default();
     let cluster = Cluster::start();
     let mut mounts = [Mount::start(&cluster.addresses()), Mount::start(&cluster.addresses())];

@@ -173,7 +173,7 @@ impl Model {
 use Side::{Here, There};
 
 #[test]
-fn what_one_side_changed_the_other_has_too() {
+fn a_change_on_one_side_reaches_the_other() {
     let mut model = Model::with(&["a", "b", "d/", "d/x"]);
     model.write(Here, "a", "new");
     model.write(There, "d/y", "y");
@@ -184,7 +184,7 @@ fn what_one_side_changed_the_other_has_too() {
 }
 
 #[test]
-fn what_was_renamed_is_not_sent_again() {
+fn a_renamed_file_is_not_sent_again() {
     let mut model = Model::with(&["a", "d/", "d/x", "d/y"]);
     model.rename(Here, "d", "e");
     model.rename(There, "a", "b");
@@ -224,7 +224,7 @@ fn of_two_changes_the_newer_keeps_the_name_and_the_other_lies_beside_it() {
 }
 
 #[test]
-fn what_one_side_removed_and_the_other_changed_comes_back() {
+fn a_file_that_one_side_removed_and_the_other_changed_comes_back() {
     let mut model = Model::with(&["a", "d/", "d/x", "d/y"]);
     model.remove(Here, "a");
     model.write(There, "a", "changed");
