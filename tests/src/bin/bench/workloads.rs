@@ -58,7 +58,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     counts("create", |p, s| each(s.n, |i| put(&p.dir.join(format!("f{i}")), 1024, false))),
     counts("create+fsync", |p, s| each(s.n / 4, |i| put(&p.dir.join(format!("s{i}")), 1024, true))),
     counts("stat", |p, s| each(s.n, |i| stat(&p.dir, i))),
-    counts("stat, again", |p, s| each(s.n, |i| stat(&p.dir, i))),
+    counts("stat, again", stat_again),
     counts("read", |p, s| each(s.n, |i| get(&p.dir.join(format!("f{i}")), 1024))),
     counts("list", |p, _| each(20, |_| list(&p.dir))),
     counts("stat, other mount", |p, s| elsewhere(p, s.n, stat)),
@@ -159,6 +159,17 @@ fn stat(dir: &Path, i: usize) -> io::Result<()> {
         1024 => Ok(()),
         len => Err(io::Error::other(format!("{len} bytes instead of 1024"))),
     }
+}
+
+/// Looks at the same files for a while. A single pass would only show whether the kernel's times have just run out.
+fn stat_again(p: &Place, s: Sizes) -> io::Result<Option<Measured>> {
+    const LASTS: Duration = Duration::from_millis(300);
+    let (start, mut operations) = (Instant::now(), 0);
+    while start.elapsed() < LASTS {
+        (0..s.n).try_for_each(|i| stat(&p.dir, i))?;
+        operations += s.n;
+    }
+    Ok(Some(Measured { took: start.elapsed(), operations, ..Measured::default() }))
 }
 
 fn list(dir: &Path) -> io::Result<()> {
