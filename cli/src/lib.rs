@@ -45,7 +45,7 @@ use std::process::ExitCode;
                   them sees one tree.\n\nTo try it on one machine:\n\n    baton up ~/baton\n\nOn several machines of one \
                   network, make a secret and copy it to the others. Begin a cluster on the first, and join it on the \
                   others:\n\n    baton secret new\n    baton node --new --data /var/lib/baton\n    baton node --join --data \
-                  /var/lib/baton\n\nThen mount the tree on them, or invite another machine:\n\n    baton mount /mnt/baton\n    baton invite laptop\n\nWhere there is no \
+                  /var/lib/baton\n\nThen mount the tree on them, or invite another machine:\n\n    baton mount /mnt/baton\n    baton invite laptop\n\nWithout \
                   multicast, name a node: --join 10.0.0.1, baton mount 10.0.0.1:7400 /mnt/baton",
     after_help = EXIT_CODES,
     after_long_help = format!("{EXIT_CODES}\n\nBATON_LOG says how much is logged: error, warn (default), info, debug, trace, or \

@@ -188,8 +188,9 @@ fn print(status: &StatusReply) {
         Some(nodes) => say!("any {nodes} nodes may fail now, and nothing is lost\n"),
         None => say!(),
     }
+    let width = status.nodes.iter().map(|node| node.address.len()).fold(24, usize::max);
     say!(
-        "{:>5}  {:<8} {:<24} {:>10} {:>8} {:>10} {:>10}  SERVES",
+        "{:>5}  {:<8} {:<width$} {:>10} {:>8} {:>10} {:>10}  SERVES",
         "NODE",
         "ROLE",
         "ADDRESS",
@@ -203,7 +204,7 @@ fn print(status: &StatusReply) {
         let leaves = if node.leaves { "  being removed" } else { "" };
         let away = if node.away { "  away" } else { "" };
         say!(
-            "{:>5}  {:<8} {:<24} {:>10} {:>8} {:>10} {:>10}  {}{gone}{leaves}{away}",
+            "{:>5}  {:<8} {:<width$} {:>10} {:>8} {:>10} {:>10}  {}{gone}{leaves}{away}",
             node.id,
             role(node),
             node.address,
