@@ -74,7 +74,12 @@ fn calm(world: &mut World) {
     if !world.mounts.iter().any(|mount| mount.is_running()) {
         world.mounts[0].start(&mut world.scene);
     }
-    let Some(auditor) = world.mounts.iter_mut().find(|mount| mount.is_running()) else { return };
+    let Some((at, auditor)) = world.mounts.iter_mut().enumerate().find(|(_, mount)| mount.is_running()) else { return };
+    // An operator reads, because a guest may have been removed.
+    if world.scene.guests.remove(&at).is_some() {
+        auditor.kill(&mut world.scene);
+        auditor.start(&mut world.scene);
+    }
     auditor.start_audit(&mut world.scene);
     let deadline = world.scene.now + CALM_US;
     world.run_until(deadline, World::is_idle);

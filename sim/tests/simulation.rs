@@ -51,7 +51,8 @@ fn rules_and_services_decide_where_slices_are_stored_and_cost_no_replicas() {
 fn no_change_by_a_removed_guest_lands_after_its_removal() {
     let plan = |seed| Plan { guests: true, ..Plan::new(seed, Size::Small) };
     let mut total = Stats::default();
-    for seed in 1..=12 {
+    // In seed 106, the first mount is removed just before the last reading.
+    for seed in (1..=12).chain([106]) {
         let verdict = run(plan(seed));
         total.add(&verdict.stats);
         assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
