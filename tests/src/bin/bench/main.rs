@@ -97,16 +97,19 @@ fn run(arguments: Arguments) -> io::Result<bool> {
     }
     let sizes = Sizes { n: arguments.n.max(4), bytes: arguments.size_mib.max(1) << 20 };
     let mut columns: Vec<Column> = sets.iter().map(|set| Column::new(&set.name)).collect();
+    // The emptied directories stay until the end. A removal takes the parent's names out of the caches for a while, and
+    // the next round would measure that.
+    let mut emptied = Vec::new();
     for round in 0..arguments.rounds.max(1) {
-        one_round(&sets, sizes, round, &mut columns)?;
+        emptied.push(one_round(&sets, sizes, round, &mut columns)?);
     }
     let text = if arguments.json { report::json(&columns) } else { report::table(&columns, arguments.verbose) };
     println!("{text}");
     Ok(columns.iter().all(Column::is_true))
 }
 
-/// Runs every workload once, on every file system in turn.
-fn one_round(sets: &[Set], sizes: Sizes, round: usize, columns: &mut [Column]) -> io::Result<()> {
+/// Runs every workload once, on every file system in turn. Returns the emptied directories.
+fn one_round(sets: &[Set], sizes: Sizes, round: usize, columns: &mut [Column]) -> io::Result<Vec<Made>> {
     // Two names may mean one directory, so the name's number is in there as well.
     let name = |i: usize| format!("bench.{}.{round}.{i}", std::process::id());
     let made: Vec<Made> =
@@ -121,10 +124,11 @@ fn one_round(sets: &[Set], sizes: Sizes, round: usize, columns: &mut [Column]) -
             column.add(workload, result);
         }
     }
-    Ok(())
+    made.iter().try_for_each(Made::empty)?;
+    Ok(made)
 }
 
-/// A directory that is made for one round, and removed after it.
+/// A directory that is made for one round, and removed when it is dropped.
 struct Made {
     place: Place,
 }
@@ -139,6 +143,13 @@ impl Made {
             wait_for(other)?;
         }
         Ok(made)
+    }
+
+    fn empty(&self) -> io::Result<()> {
+        std::fs::read_dir(&self.place.dir)?.try_for_each(|entry| {
+            let path = entry?.path();
+            if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) }
+        })
     }
 }
 
