@@ -27,13 +27,16 @@ fn holders(place: &Place) -> Vec<u64> {
 #[test]
 fn b6_the_primary_is_the_writers_node_and_the_replicas_go_to_those_with_room() {
     let Some(small) = SmallDisk::new(330) else { return };
-    let cluster = Cluster::start_in(&[folder("node"), small.path().join("node"), folder("node"), folder("node")]);
+    let mut cluster = Cluster::start_in(&[folder("node"), small.path().join("node"), folder("node"), folder("node")]);
+    // The leader knows of a disk at once, and the other nodes only from their next report on.
+    cluster.lead_from(&[1, 3, 4]);
+    let writer = cluster.leader();
     eventually_ok(SOON, || {
-        let nodes = cluster.status(cluster.leader()).nodes;
+        let nodes = cluster.status(writer).nodes;
         nodes.iter().all(|node| node.disk_total > 0).then_some(()).ok_or("the leader knows the room of all")
     });
-    let (_, holders) = put_film(&cluster, 3);
-    assert!(holders[0] == 3 && !holders.contains(&2), "{holders:?}");
+    let (_, holders) = put_film(&cluster, writer);
+    assert!(holders[0] == writer && !holders.contains(&2), "{holders:?}");
 }
 
 #[test]
