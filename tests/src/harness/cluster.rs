@@ -3,7 +3,7 @@ use super::{
     Admin, Delay, FalseClock, Mount, Narrow, Net, Process, baton, baton_in, eventually, eventually_ok, guardian,
 };
 use baton_proto::v1::StatusReply;
-use std::net::TcpListener;
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -57,10 +57,7 @@ impl Cluster {
     pub fn start_told(folders: &[PathBuf], options: &[&str]) -> Cluster {
         let mut cluster = Cluster::plan(folders);
         cluster.options = options.iter().map(|option| option.to_string()).collect();
-        for id in cluster.ids() {
-            cluster.restart(id);
-        }
-        cluster.wait_formed();
+        cluster.start_all();
         cluster
     }
 
@@ -98,10 +95,10 @@ impl Cluster {
         self.nodes.iter_mut().zip(clocks).for_each(|(node, clock)| node.clock = Some(clock.clone()));
     }
 
-    /// Starts all nodes.
+    /// Starts all nodes, and waits until they vote.
     pub fn start_all(&mut self) {
         self.ids().into_iter().for_each(|id| self.restart(id));
-        self.leader();
+        self.wait_formed();
     }
 
     /// Returns a metric that a node serves. The node must have been told to serve metrics.
@@ -122,20 +119,14 @@ impl Cluster {
             node.holder = Some(net.holder(place));
             node.clock = clocks.get(place).cloned();
         }
-        for id in cluster.ids() {
-            cluster.restart(id);
-        }
-        cluster.wait_formed();
+        cluster.start_all();
         cluster
     }
 
     /// Starts all nodes from these two files.
     pub fn start_from(&mut self, iplist: &Path, tree: &Path) {
         self.plain = Some((iplist.to_owned(), tree.to_owned()));
-        for id in self.ids() {
-            self.restart(id);
-        }
-        self.leader();
+        self.start_all();
     }
 
     pub fn ids(&self) -> Vec<u64> {
@@ -180,10 +171,7 @@ impl Cluster {
         for (id, peers) in [(1, &here), (2, &here), (3, &there)] {
             cluster.node_mut(id).peers = Some(peers.clone());
         }
-        for id in cluster.ids() {
-            cluster.restart(id);
-        }
-        cluster.leader();
+        cluster.start_all();
         (cluster, one)
     }
 
@@ -193,8 +181,7 @@ impl Cluster {
         let far = Delay::to(cluster.address(3), each_way).address();
         let peers = format!("1={},2={},3={far}", cluster.address(1), cluster.address(2));
         cluster.nodes.iter_mut().for_each(|node| node.peers = Some(peers.clone()));
-        cluster.ids().into_iter().for_each(|id| cluster.restart(id));
-        cluster.leader();
+        cluster.start_all();
         cluster
     }
 
@@ -204,8 +191,7 @@ impl Cluster {
         let way = |id: u64| format!("{id}={}", Narrow::to(cluster.address(id), bytes_a_second).address());
         let peers = [1, 2, 3].map(way).join(",");
         cluster.nodes.iter_mut().for_each(|node| node.peers = Some(peers.clone()));
-        cluster.ids().into_iter().for_each(|id| cluster.restart(id));
-        cluster.leader();
+        cluster.start_all();
         cluster
     }
 
@@ -219,7 +205,6 @@ impl Cluster {
             cluster.tell(id, options);
         }
         cluster.start_all();
-        cluster.wait_formed();
         cluster
     }
 
@@ -261,7 +246,7 @@ impl Cluster {
     /// runs.
     pub fn join(&mut self) -> u64 {
         let folder = guardian::unused("joined");
-        let address = free_addresses(1).remove(0);
+        let address = free_address();
         let mut command = baton();
         command.args(["node", "--join", &self.addresses(), "--listen", &address]).args(&self.options);
         command.args(["--metrics", "none", "--data"]);
@@ -393,7 +378,7 @@ impl Cluster {
     pub fn move_away(&mut self, id: u64) {
         let told = self.peers();
         self.nodes.iter_mut().filter(|node| node.id != id).for_each(|node| node.peers = Some(told.clone()));
-        self.node_mut(id).address = free_addresses(1).remove(0);
+        self.node_mut(id).address = free_address();
     }
 
     /// Removes everything that a node kept. The node must not run.
@@ -403,12 +388,13 @@ impl Cluster {
         std::fs::remove_dir_all(&node.data).expect("a data folder that can be removed");
     }
 
-    /// Returns the leader that a majority knows.
+    /// Returns the running leader that a majority knows.
     pub fn leader(&self) -> u64 {
         eventually("a leader that a majority knows", Duration::from_secs(30), || {
             let leaders: Vec<u64> = self.running().filter_map(|id| self.state(id)?.leader).collect();
             let majority = self.nodes.len() / 2 + 1;
-            leaders.iter().copied().find(|one| leaders.iter().filter(|other| *other == one).count() >= majority)
+            // The others go on naming a leader for a moment after it was killed.
+            self.running().find(|one| leaders.iter().filter(|other| *other == one).count() >= majority)
         })
     }
 
@@ -500,6 +486,21 @@ impl Cluster {
     }
 }
 
+impl Drop for Cluster {
+    /// Removes the data folders. Each has a log of 32 MiB, and the tests start hundreds of nodes.
+    fn drop(&mut self) {
+        self.nodes.iter_mut().for_each(|node| node.process = None);
+        if !guardian::keeps() {
+            self.nodes.iter().for_each(|node| _ = std::fs::remove_dir_all(&node.data));
+        }
+    }
+}
+
+/// Returns an address on which nothing listens, and which no other test gets.
+pub fn free_address() -> String {
+    free_addresses(1).remove(0)
+}
+
 /// Returns addresses on which nothing listens. Their ports are below the range from which the kernel picks ports by
 /// itself. So a node that is down cannot find another test's listener in its place, or a connection of its own.
 fn free_addresses(count: usize) -> Vec<String> {
@@ -509,5 +510,6 @@ fn free_addresses(count: usize) -> Vec<String> {
     let first = std::process::id().wrapping_mul(2_654_435_761) >> 8;
     let port = || PORTS.start + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % (PORTS.end - PORTS.start);
     let free = std::iter::repeat_with(port).map(|port| format!("127.0.0.1:{port}"));
-    free.filter(|address| TcpListener::bind(address).is_ok()).take(count).collect()
+    // A trial listener could live on in a child that another test starts at this moment.
+    free.filter(|address| TcpStream::connect(address).is_err()).take(count).collect()
 }

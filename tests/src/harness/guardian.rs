@@ -42,7 +42,7 @@ fn guardian() -> &'static Guardian {
         let mode = std::fs::Permissions::from_mode(0o755);
         let root = tempfile::Builder::new().prefix("baton-e2e-").permissions(mode).tempdir();
         let root = root.expect("a folder for the test").keep();
-        let keep = if std::env::var_os("BATON_KEEP").is_some() { "keep" } else { "" };
+        let keep = if keeps() { "keep" } else { "" };
         let shell = Command::new("sh")
             .args(["-c", SCRIPT, "guardian", root.to_str().expect("a name in UTF-8"), keep])
             .stdin(Stdio::piped())
@@ -59,6 +59,11 @@ fn guardian() -> &'static Guardian {
 /// Returns the folder below which everything lies that this test process makes. `BATON_KEEP=1` keeps it.
 pub fn root() -> &'static Path {
     &guardian().root
+}
+
+/// Whether the test's files stay after its end.
+pub(super) fn keeps() -> bool {
+    std::env::var_os("BATON_KEEP").is_some()
 }
 
 /// Returns the process group that ends with the test process.

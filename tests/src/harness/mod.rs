@@ -6,6 +6,7 @@
 //! killed. These are left to the [`guardian`], a shell that notices the end of the test process and then unmounts,
 //! kills and removes.
 
+mod apart;
 mod api;
 mod client;
 mod cluster;
@@ -26,9 +27,10 @@ mod shaken;
 mod shell;
 mod small_disk;
 
+pub use apart::{heavy_turn, ran_alone};
 pub use api::Api;
 pub use client::{Admin, RawBytes, raw_call};
-pub use cluster::{Cluster, NodeState};
+pub use cluster::{Cluster, NodeState, free_address};
 pub use delay::Delay;
 pub use dice::Dice;
 pub use false_clock::FalseClock;
@@ -45,7 +47,7 @@ pub use shell::{Outcome, sh, sh_within, try_sh, with_baton};
 pub use small_disk::SmallDisk;
 
 use std::fmt::Display;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -56,14 +58,25 @@ pub fn eventually<T>(what: &str, within: Duration, mut ask: impl FnMut() -> Opti
 
 /// Does the same for a question that returns an error for as long as there is no answer. The panic shows the last
 /// error, which tells more than what was waited for.
-pub fn eventually_ok<T, E: Display>(within: Duration, mut ask: impl FnMut() -> Result<T, E>) -> T {
+pub fn eventually_ok<T, E: Display>(within: Duration, ask: impl FnMut() -> Result<T, E>) -> T {
+    poll(within, Duration::from_millis(500), ask)
+}
+
+/// Does the same as [`eventually`] for a state that soon passes.
+pub fn catch<T>(what: &str, within: Duration, mut ask: impl FnMut() -> Option<T>) -> T {
+    poll(within, Duration::from_millis(5), || ask().ok_or(what))
+}
+
+/// Asks less often as time goes by, because most questions cost a connection or a process.
+fn poll<T, E: Display>(within: Duration, longest_pause: Duration, mut ask: impl FnMut() -> Result<T, E>) -> T {
     let started = Instant::now();
     loop {
         match ask() {
             Ok(answer) => return answer,
             Err(found) => assert!(started.elapsed() < within, "{found}: not within {} s", within.as_secs()),
         }
-        std::thread::sleep(Duration::from_millis(20));
+        let pause = longest_pause.min(Duration::from_millis(20) + started.elapsed() / 8);
+        std::thread::sleep(pause.min(within.saturating_sub(started.elapsed())));
     }
 }
 
@@ -99,6 +112,12 @@ pub fn is_root() -> bool {
 /// Returns the `baton` command as a test calls it.
 pub fn baton() -> Command {
     secret::with_secret(Command::new(under_test()))
+}
+
+/// Puts the `baton` program at a path where other users can reach it.
+pub fn copy_program(to: &Path) {
+    // A file that this process has written may still be open in a child, and could not be executed then.
+    sh(Path::new("."), &format!("ln -L '{0}' '{1}' || cp '{0}' '{1}'", under_test().display(), to.display()));
 }
 
 /// Returns the same command in the network namespace of another process.

@@ -70,7 +70,7 @@ impl Process {
             }
             let name = &self.name;
             assert!(started.elapsed() < within, "{name} did not end within {within:?}:\n{}", self.said());
-            std::thread::sleep(Duration::from_millis(10));
+            std::thread::sleep(Duration::from_millis(20));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Other users of a machine that has a node.
 
 use super::site::{SOON, Site};
-use baton_tests::harness::{Cluster, Place, Process, baton, folder, is_root, need_fuse, sh, skip};
+use baton_tests::harness::{Cluster, Place, Process, copy_program, folder, is_root, need_fuse, sh, skip};
 use rustix::process::Signal;
 
 /// Returns the number of TCP and UDP sockets of a process.
@@ -53,7 +53,7 @@ fn a_local_user_is_who_the_kernel_says() {
     let socket = folder("run").join("node.sock").display().to_string();
     let mut site = Site::of(Cluster::start_told(&[folder("node")], &["--socket", &socket]));
     // The program may lie where that user cannot go.
-    std::fs::copy(baton().get_program(), site.shell.here.join("program")).unwrap();
+    copy_program(&site.shell.here.join("program"));
     let here = format!("unset BATON_SECRET_FILE; BATON_CLUSTER={socket};");
     site.shell
         .sh(&format!("{here} echo text | tee open closed; chmod 644 open; chmod 600 closed; baton put open closed /"));

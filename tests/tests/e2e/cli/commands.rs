@@ -1,7 +1,9 @@
 //! Files without a mount, as a person uses them: the built binary against real nodes. The letter and the number in a
 //! test's name are those of the requirement that it shows.
 
-use baton_tests::harness::{Cluster, Mount, Place, baton, eventually, is_root, need_fuse, number_from_env, secret_of};
+use baton_tests::harness::{
+    Cluster, Mount, Place, baton, catch, copy_program, is_root, need_fuse, number_from_env, ran_alone, secret_of,
+};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -135,6 +137,9 @@ fn b9_the_commands_of_the_second_system_work_in_the_shell() {
 
 #[test]
 fn c1_a_person_sees_where_a_file_lies_and_who_uses_it() {
+    if ran_alone() {
+        return;
+    }
     let (place, mounted) = place("c1");
     let film = mounted.join("film");
     std::fs::write(&film, vec![7; 3 << 20]).unwrap();
@@ -213,9 +218,7 @@ fn d1_a_transfer_that_was_killed_goes_on_where_it_broke_off() {
     };
     for (line, folder) in [("baton put film $T/film", &mounted), ("baton get $T/film down", &place.here.join("down"))] {
         let mut first = place.begin(line);
-        eventually("half of it is there", Duration::from_secs(60), || {
-            part(folder).filter(|length| *length > 60_000_000)
-        });
+        catch("half of it is there", Duration::from_secs(60), || part(folder).filter(|length| *length > 60_000_000));
         first.kill();
         assert!(part(folder).is_some() && !folder.join("film").exists(), "it was done already:\n{}", first.said());
         let said = place.sh(line);
@@ -233,7 +236,7 @@ fn a_user_fetches_the_readable_files_of_a_folder_and_hears_of_the_rest() {
     let (place, _) = place("rights");
     // The program may lie where that user cannot go.
     let program = place.here.join("baton");
-    std::fs::copy(baton().get_program(), &program).unwrap();
+    copy_program(&program);
     place.sh("mkdir tree; cd tree; for mode in 644 600 640 604; do echo $mode > $mode; chmod $mode $mode; done; baton put . $T");
     for (groups, may) in [("--clear-groups", "604 644"), ("--groups 0", "640 644")] {
         let line = format!(

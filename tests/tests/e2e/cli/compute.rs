@@ -1,7 +1,7 @@
 //! Computation next to the data: requirements D4 to D6, and jobs whose nodes are lost.
 
 use baton_tests::harness::{
-    Cluster, Place, baton, eventually, eventually_ok, folder, is_root, number_from_env, secret_of,
+    Cluster, Place, copy_program, eventually, eventually_ok, folder, is_root, number_from_env, secret_of,
 };
 use serde_json::Value;
 use std::sync::OnceLock;
@@ -113,7 +113,7 @@ fn a_job_reads_and_writes_with_its_callers_rights() {
     let place = shared("rights");
     // The program may lie where that user cannot go.
     let program = place.here.join("baton");
-    std::fs::copy(baton().get_program(), &program).unwrap();
+    copy_program(&program);
     place.sh("echo open > open; cp open closed; chmod 644 open; chmod 600 closed; baton put open closed $T");
     let as_other = |line: &str| {
         let user = "setpriv --reuid 65534 --regid 65534 --clear-groups";

@@ -5,8 +5,8 @@ use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::Tree;
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, end_session};
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, Net, Process, baton, eventually, eventually_ok, folder, need_fuse, number_from_env,
-    operator, sh,
+    Cluster, Delay, Dice, Mount, Net, Process, baton, catch, eventually, eventually_ok, folder, need_fuse,
+    number_from_env, operator, sh,
 };
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,7 +213,7 @@ fn a_change_that_a_killed_run_had_hidden_comes_back_though_its_folder_was_rename
     let far = Delay::to(kept.cluster.address(kept.cluster.leader()), Duration::from_millis(150)).address();
     let mut sync = kept.begin_at(&far, &[]);
     let is_hidden = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "part");
-    eventually("the file is hidden", SOON, || listed_paths(&kept.there).into_iter().find(is_hidden));
+    catch("the file is hidden", SOON, || listed_paths(&kept.there).into_iter().find(is_hidden));
     sync.kill();
     open.write_all(b"new\n").unwrap();
     sh(&kept.there, "mv d e");

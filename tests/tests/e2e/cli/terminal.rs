@@ -1,6 +1,6 @@
 //! Commands as a person at the terminal meets them: their messages, their exit codes, and the things that they leave behind.
 
-use baton_tests::harness::{Cluster, Mount, Process, baton, eventually, folder, need_fuse, sh, try_sh};
+use baton_tests::harness::{Cluster, Mount, Process, baton, eventually, folder, free_address, need_fuse, sh, try_sh};
 use rustix::process::Signal;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -29,10 +29,6 @@ fn run(arguments: &[&str]) -> (Option<i32>, String) {
 fn says(arguments: &[&str], code: i32, words: &str) {
     let (found, said) = run(arguments);
     assert!(found == Some(code) && said.contains(words), "baton {}: {found:?}\n{said}", arguments.join(" "));
-}
-
-fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 /// Whether the kernel has a mount there, dead or alive.
@@ -135,7 +131,8 @@ fn a_mount_in_the_background_keeps_nothing_of_its_parent() {
     sh(&here, "echo works > point/background; umount point");
     let log = || std::fs::read_to_string(here.join("log")).unwrap();
     assert!(log().contains("connected to ") && !log().contains('\u{1b}'), "{}", log());
-    eventually("it ends", Duration::from_secs(10), || (!process.exists()).then_some(()));
+    // A process that has ended has no working directory, also if nobody has reaped it yet.
+    eventually("it ends", Duration::from_secs(10), || (!process.join("cwd").exists()).then_some(()));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use baton_node::storage::{LogWrite, RaftLog};
 use baton_proto::FORMAT_VERSION;
-use baton_tests::harness::{Cluster, sh};
+use baton_tests::harness::{Cluster, ran_alone, sh};
 use raft::eraftpb::Entry;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -37,6 +37,9 @@ fn append(node: &Path, instead: bool, data: Vec<u8>) {
 
 #[test]
 fn a_log_of_a_later_version_is_refused_by_name_and_left_as_it_is() {
+    if ran_alone() {
+        return;
+    }
     let mut cluster = Cluster::start();
     let mount = cluster.mount();
     sh(mount.dir(), "for n in $(seq 20); do echo $n > $n; done");

@@ -1,6 +1,8 @@
 //! Wrong input: the mistakes that people type, the requests that exceed a limit, and whatever strangers send.
 
-use baton_tests::harness::{Cluster, Mount, Process, baton, eventually, folder, need_fuse, raw_call, sh, try_sh};
+use baton_tests::harness::{
+    Cluster, Mount, Process, baton, eventually, folder, free_address, need_fuse, raw_call, sh, try_sh,
+};
 use bytes::Bytes;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -21,10 +23,6 @@ fn refused(arguments: &[&str], code: i32, says: &[&str]) {
         assert!(said.contains(words), "baton {} does not say {words:?}:\n{said}", arguments.join(" "));
     }
     assert!(!said.contains("panicked"), "{said}");
-}
-
-fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 #[test]

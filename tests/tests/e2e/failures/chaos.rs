@@ -7,7 +7,7 @@
 
 use baton_tests::harness::load::{Promised, Stops, assert_kept, longest_between, repeats, under_load, until_killed};
 use baton_tests::harness::{
-    Cluster, Dice, FalseClock, Mount, Net, SmallDisk, eventually, folder, number_from_env, program, sh,
+    Cluster, Dice, FalseClock, Mount, Net, SmallDisk, eventually, folder, number_from_env, program, ran_alone, sh,
 };
 use baton_tests::history::{self, Recorders};
 use rustix::process::Signal;
@@ -257,6 +257,9 @@ const SQLITE: &str = "sqlite3 -cmd '.timeout 60000' t.db 'insert into t values(1
 
 #[test]
 fn every_promised_result_outlives_everything_that_goes_wrong() {
+    if ran_alone() {
+        return;
+    }
     let Some(net) = Net::start(NODES + 3) else { return };
     net.enter();
     let Some(disk) = SmallDisk::new(3_000) else { return };

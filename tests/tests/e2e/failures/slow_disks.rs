@@ -1,7 +1,7 @@
 //! A node's own disk does not answer: its mounts read from other nodes, and nobody writes more slowly for it.
 
 use baton_tests::harness::load::{assert_kept, contents, longest_gap, under_load};
-use baton_tests::harness::{Cluster, HangingDisk, Mount, eventually, folder};
+use baton_tests::harness::{Cluster, HangingDisk, Mount, eventually, folder, heavy_turn};
 use std::time::{Duration, Instant};
 
 const SIZE: usize = 32 << 20;
@@ -19,6 +19,7 @@ fn read_within(limit: Duration, path: &std::path::Path, of: u8) -> Duration {
 
 #[test]
 fn data_that_a_nodes_own_disk_does_not_give_is_read_from_others() {
+    let _turn = heavy_turn();
     let disk = HangingDisk::new();
     let mut cluster = Cluster::start_in(&[folder("node"), folder("node"), disk.path().join("node")]);
     cluster.lead_from(&[1, 2]);

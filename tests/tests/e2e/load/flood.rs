@@ -1,13 +1,14 @@
 //! A program that floods is held back, and the others are not.
 
 use baton_tests::harness::flood::{Sends, beside, heedless, rounds_during};
-use baton_tests::harness::{Cluster, Mount};
+use baton_tests::harness::{Cluster, Mount, heavy_turn};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 /// The flood comes from a mount of its own, which works with another node or with the same one.
 #[test]
 fn a_program_goes_on_beside_a_mount_that_floods() {
+    let _turn = heavy_turn();
     let mut cluster = Cluster::start();
     let (one, flood) = (cluster.mount(), cluster.mount());
     let before = memory(&mut cluster);
@@ -29,6 +30,7 @@ fn a_program_goes_on_beside_a_mount_that_floods() {
 /// The client is not one of Baton's: it speaks the wire protocol, sends on and on, and reads no answer.
 #[test]
 fn a_client_that_waits_for_no_answer_is_not_read_and_fills_nobodys_memory() {
+    let _turn = heavy_turn();
     let mut cluster = Cluster::start();
     let one = cluster.mount();
     let (folder, object) = (one.folder("one"), one.folder("flood").metadata().unwrap().ino());

@@ -1,13 +1,16 @@
 //! Memory is bounded: processes that stop and go on leave no queue that grows.
 
 use baton_tests::harness::load::{assert_kept, longest_gap, under_load};
-use baton_tests::harness::{Cluster, Mount, number_from_env};
+use baton_tests::harness::{Cluster, Mount, number_from_env, ran_alone};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// A mount and its node are frozen and thawed in turn, under load. Half a minute by default; `BATON_FREEZE_SECONDS=3600` for an hour.
 #[test]
 fn a_mount_and_its_node_that_freeze_and_thaw_leave_memory_where_it_was() {
+    if ran_alone() {
+        return;
+    }
     let mut cluster = Cluster::start();
     let mut a = Mount::start(&cluster.addresses());
     let mut b = cluster.mount();

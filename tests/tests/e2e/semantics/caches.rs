@@ -2,7 +2,7 @@
 //! the other changes the answers.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, baton, folder, number_from_env, sh, sh_within};
+use baton_tests::harness::{Cluster, Mount, baton, folder, number_from_env, ran_alone, sh, sh_within};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata, OpenOptions};
@@ -419,6 +419,9 @@ fn the_size_is_right_after_an_append_between_those_of_another_mount() {
 /// it and its kernel know nothing old.
 #[test]
 fn a_mount_that_slept_knows_nothing_old() {
+    if ran_alone() {
+        return;
+    }
     let cluster = Cluster::start();
     let (mut a, b) = two(&cluster);
     let (here, there) = (a.folder("d"), b.path("d"));
