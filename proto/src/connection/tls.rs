@@ -10,7 +10,7 @@ use crate::keys::{Pair, fingerprint, public_key_in};
 use baton_core::types::PublicKey;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
-use rustls::crypto::ring::cipher_suite;
+use rustls::crypto::ring::{cipher_suite, kx_group};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -25,7 +25,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 #[allow(deprecated, reason = "ring has no post-quantum key exchange; SECURITY.md says so")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     let cipher_suites = vec![cipher_suite::TLS13_AES_128_GCM_SHA256];
-    Arc::new(CryptoProvider { cipher_suites, ..rustls::crypto::ring::default_provider() })
+    // The provider would prefer P-384, which takes milliseconds.
+    let kx_groups = vec![kx_group::X25519];
+    Arc::new(CryptoProvider { cipher_suites, kx_groups, ..rustls::crypto::ring::default_provider() })
 });
 
 /// One side's own keys and the cluster's public keys, the newest last.
@@ -165,7 +167,9 @@ mod tests {
         let ring = |own: &[Pair]| Keyring::new(own.to_vec(), own.iter().map(|pair| pair.public).collect());
         let ((near, far), (connector, name)) = (tokio::io::duplex(1 << 16), ring(client).connector());
         let (near, far) = tokio::join!(connector.connect(name, near), ring(node).acceptor().accept(far));
-        public_key_in(&near.and(far).ok()?.get_ref().1.peer_certificates()?[0])
+        let (_, session) = near.and(far).ok()?.into_inner();
+        assert_eq!(session.negotiated_key_exchange_group().map(|group| group.name()), Some(rustls::NamedGroup::X25519));
+        public_key_in(&session.peer_certificates()?[0])
     }
 
     #[tokio::test]
