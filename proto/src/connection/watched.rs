@@ -80,10 +80,12 @@ impl Watched {
             return Some(now + self.limits.patience / 8);
         };
         // Acknowledgements of data after the ping prove nothing: the kernel accepts data even if its process is
-        // stopped.
-        let acknowledged = silence.ping.min(self.written.saturating_sub(unacknowledged(self.socket)));
-        if silence.acknowledged.replace(acknowledged).is_some_and(|before| before < acknowledged) {
-            silence.since = now;
+        // stopped. So the tables are left alone once the ping has arrived.
+        if silence.acknowledged != Some(silence.ping) {
+            let acknowledged = silence.ping.min(self.written.saturating_sub(unacknowledged(self.socket)));
+            if silence.acknowledged.replace(acknowledged).is_some_and(|before| before < acknowledged) {
+                silence.since = now;
+            }
         }
         let lost = silence.since + self.limits.patience;
         (now < lost).then(|| lost.min(now + self.limits.patience / 8))
