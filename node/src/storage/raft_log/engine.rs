@@ -42,8 +42,9 @@ pub(super) fn config(dir: &Path, file_bytes: u64) -> Result<Config, StorageError
         purge_threshold: ReadableSize(PURGE_BYTES / FILE_BYTES * file_bytes),
         enable_log_recycle: true,
         // A zero-filled file syncs 1.7 times faster than one that grows: 196 against 332 us for a batch of 64 commands.
-        // The price is one file's worth of writing at the first start.
-        prefill_for_recycle: true,
+        // The price is one file's worth of writing at the first start. `BATON_PREFILL=0` saves that for nodes that
+        // live for seconds, as in tests.
+        prefill_for_recycle: std::env::var_os("BATON_PREFILL").is_none_or(|value| value != "0"),
         prefill_limit: Some(ReadableSize(file_bytes)),
         ..Config::default()
     })
