@@ -1,6 +1,7 @@
 use super::mount::metrics;
 use super::{
-    Admin, Delay, FalseClock, Mount, Narrow, Net, Process, baton, baton_in, eventually, eventually_ok, guardian,
+    Admin, Delay, FalseClock, Mount, Narrow, Net, Process, SmallDisk, baton, baton_in, eventually, eventually_ok,
+    guardian, sized,
 };
 use baton_proto::v1::StatusReply;
 use std::net::TcpStream;
@@ -368,6 +369,10 @@ impl Cluster {
             command.args(["--metrics", "none"]);
         }
         command.arg("--data").arg(&node.data).env("BATON_LOG", "info");
+        // Hundreds of nodes would write 32 MiB of zeros each. On a small disk, that room is a part of the test.
+        if sized(!SmallDisk::has(&node.data), false) {
+            command.env("BATON_PREFILL", "0");
+        }
         if let Some(clock) = &node.clock {
             clock.give_to(&mut command);
         }
@@ -487,7 +492,7 @@ impl Cluster {
 }
 
 impl Drop for Cluster {
-    /// Removes the data folders. Each has a log of 32 MiB, and the tests start hundreds of nodes.
+    /// Removes the data folders. Each may have a log of 32 MiB, and the tests start hundreds of nodes.
     fn drop(&mut self) {
         self.nodes.iter_mut().for_each(|node| node.process = None);
         if !guardian::keeps() {

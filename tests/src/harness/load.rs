@@ -1,7 +1,7 @@
 //! A program that writes, renames, removes and appends, and remembers what it was promised; and a check that the
 //! promises are kept.
 
-use super::try_sh;
+use super::{sized, try_sh};
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -37,10 +37,13 @@ struct Timed(Vec<(Instant, Duration)>);
 
 /// The most files that a program keeps; after that, the oldest goes.
 const FILES_MAX: usize = 2_000;
-/// A program rests this long after each file, because several tests share two processors, and none is about speed.
-const PAUSE: Duration = Duration::from_millis(10);
 /// An operation that takes longer is remembered.
 const SLOW: Duration = Duration::from_millis(20);
+
+/// Lets a program rest between two rounds, because several tests share two processors, and none is about speed.
+fn rest() {
+    std::thread::sleep(Duration::from_millis(sized(150, 10)));
+}
 
 impl Timed {
     fn run<T>(&mut self, what: &Path, act: impl FnOnce() -> std::io::Result<T>) -> T {
@@ -118,7 +121,7 @@ fn program(folder: &Path, writer: &str, stop: &AtomicBool) -> Promised {
         timed.run(folder, || log.write_all(format!("{line}\n").as_bytes()));
         timed.run(folder, || log.sync_all());
         promised.lines.push(line);
-        std::thread::sleep(PAUSE);
+        rest();
     }
     promised.slow = timed.0;
     promised
@@ -189,7 +192,7 @@ pub fn repeats(folder: &Path, lines: &str, stop: &AtomicBool, done: &AtomicU64) 
         let outcome = try_sh(folder, lines);
         assert!(outcome.is_ok(), "after {done:?} times: {lines}\n{}{}", outcome.out, outcome.err);
         done.fetch_add(1, Ordering::SeqCst);
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(Duration::from_millis(sized(600, 50)));
     }
 }
 
@@ -221,7 +224,7 @@ pub fn until_killed(folder: &Path, writer: &str, killed: &AtomicBool) -> Promise
             assert!(killed.load(Ordering::SeqCst), "{}: {error}", path.display());
             break;
         }
-        std::thread::sleep(PAUSE);
+        rest();
     }
     promised
 }

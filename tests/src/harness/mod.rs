@@ -80,6 +80,11 @@ fn poll<T, E: Display>(within: Duration, longest_pause: Duration, mut ask: impl 
     }
 }
 
+/// Chooses the size of a test: the small one by default, and the full one with `BATON_FULL=1`, as in CI.
+pub fn sized<T>(small: T, full: T) -> T {
+    if number_from_env("BATON_FULL", 0) == 0 { small } else { full }
+}
+
 /// Returns a number from the environment, for runs by hand that are longer than those of every day.
 pub fn number_from_env(name: &str, default: u64) -> u64 {
     match std::env::var(name) {

@@ -7,6 +7,8 @@ use std::ffi::CString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+const NAME: &str = "small-disk";
+
 /// A mounted disk. The guardian detaches it if the test does not come to its end.
 pub struct SmallDisk(PathBuf);
 
@@ -17,9 +19,14 @@ impl SmallDisk {
             eprintln!("SKIPPED: only root can make a small disk");
             return None;
         }
-        let at = folder("small-disk");
+        let at = folder(NAME);
         mount("none", &at, "tmpfs", MountFlags::empty(), size(mib).as_c_str()).expect("a tmpfs");
         Some(SmallDisk(at))
+    }
+
+    /// Whether a path lies on any small disk.
+    pub(super) fn has(path: &Path) -> bool {
+        path.to_string_lossy().contains(NAME)
     }
 
     pub fn resize(&self, mib: u32) {

@@ -2,7 +2,7 @@
 //! test's name are those of the requirement that it shows.
 
 use baton_tests::harness::{
-    Cluster, Mount, Place, baton, catch, copy_program, is_root, need_fuse, number_from_env, ran_alone, secret_of,
+    Cluster, Mount, Place, baton, catch, copy_program, is_root, need_fuse, number_from_env, ran_alone, secret_of, sized,
 };
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -46,7 +46,7 @@ fn a1_anybody_creates_reads_appends_and_deletes() {
 #[test]
 fn a1_lines_that_many_append_at_once_are_neither_lost_nor_torn() {
     // 2,500 make 10,000 lines, for a try by hand.
-    let each = number_from_env("BATON_APPENDS", 60) as usize;
+    let each = number_from_env("BATON_APPENDS", sized(15, 60)) as usize;
     let (place, mounted) = place("a1-many");
     let log = mounted.join("log");
     let file = log.display();
@@ -265,11 +265,12 @@ fn a_file_is_fetched_through_a_link_and_takes_no_pipes_place() {
 #[test]
 fn d3_many_threads_upload_rename_download_and_delete_in_one_folder() {
     let (place, _) = place("d3");
+    let rounds = sized(1, 3);
     std::thread::scope(|scope| {
         for me in 0..8 {
             let lines = format!(
                 "yes {me} | head -50000 > {me}
-                 for round in 1 2 3; do
+                 for round in $(seq {rounds}); do
                      baton put {me} $T; baton mv $T/{me} $T/last; baton cat $T/last | uniq -c > seen{me}
                      test $(wc -l < seen{me}) = 1; grep -q 50000 seen{me}
                      baton create $T/{me}; baton rm $T/{me}

@@ -1,7 +1,7 @@
 //! Computation next to the data: requirements D4 to D6, and jobs whose nodes are lost.
 
 use baton_tests::harness::{
-    Cluster, Place, copy_program, eventually, eventually_ok, folder, is_root, number_from_env, secret_of,
+    Cluster, Place, catch, copy_program, eventually, eventually_ok, folder, is_root, number_from_env, secret_of, sized,
 };
 use serde_json::Value;
 use std::sync::OnceLock;
@@ -135,10 +135,11 @@ fn a_job_reads_and_writes_with_its_callers_rights() {
 
 #[test]
 fn a_node_that_is_killed_is_replaced_and_the_job_ends_right() {
-    let mut cluster = Cluster::start();
+    let mib = number_from_env("BATON_JOB_MIB", sized(4, 300));
+    // The job lasts long enough for a kill in its middle, because the file is long or the links are slow.
+    let mut cluster = if mib < 100 { Cluster::start_with_narrow_ways(mib as u32 * 300_000) } else { Cluster::start() };
     let place = place(&cluster, "killed");
-    // The file is long enough for a kill in the middle of the job. Its lines differ, so that a part is not taken for the whole.
-    let mib = number_from_env("BATON_JOB_MIB", 300);
+    // The lines differ, so that a part is not taken for the whole.
     let patience = Duration::from_secs(120 + mib);
     let make = format!(
         "awk 'BEGIN {{ srand(3); for (n = 0; n < {mib} * 10000; n++) printf \"%099d\\n\", rand() * 1e9 }}' > lines
@@ -227,25 +228,29 @@ fn without_the_fourth(options: &[&str]) -> Cluster {
 
 #[test]
 fn sorting_a_file_that_is_larger_takes_little_memory() {
-    let mib = number_from_env("BATON_SORT_MIB", 200);
+    let mib = number_from_env("BATON_SORT_MIB", sized(56, 200));
+    let digits = sized(399, 19);
+    let lines = (mib << 20) / (digits + 1);
     let mut cluster = Cluster::start();
     let place = place(&cluster, "memory");
     let patience = Duration::from_secs(120 + mib);
     let make = format!(
-        "awk 'BEGIN {{ srand(5); for (n = 0; n < {mib} * 52429; n++) printf \"%019d\\n\", rand() * 1e9 }}' > lines
+        "awk 'BEGIN {{ srand(5); for (n = 0; n < {lines}; n++) printf \"%0{digits}d\\n\", rand() * 1e9 }}' > lines
          baton put lines $T"
     );
     place.sh_within(patience, &make);
     let number = place.sh("baton compute sort $T/lines -o $T/sorted --background");
     let number = number.trim_end();
     let mut most = 0;
-    eventually("it is done", patience, || {
+    let mut waits = place.begin(&format!("baton job wait {number}"));
+    catch("it is done", patience, || {
         most = most.max(cluster.ids().into_iter().map(|id| cluster.process(id).resident()).max().unwrap());
-        (job(&place, number)["state"] == "done").then_some(())
+        (!waits.is_running()).then_some(())
     });
+    wait_for(&place, number, "done");
     println!("sorting {mib} MiB took {} MiB of a node's memory", most >> 20);
     assert!(most < 256 << 20, "a node took {} MiB", most >> 20);
     place.sh_within(patience, "baton cat $T/sorted | LC_ALL=C sort -c");
     let counted = place.sh("baton compute count $T/sorted");
-    assert_eq!(counted, format!("{0} {0} {1}\n", mib * 52_429, mib * 52_429 * 20));
+    assert_eq!(counted, format!("{lines} {lines} {}\n", lines * (digits + 1)));
 }

@@ -6,7 +6,7 @@ use baton_fs_mount::tree::Tree;
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, end_session};
 use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, Net, Process, baton, catch, eventually, eventually_ok, folder, need_fuse,
-    number_from_env, operator, sh,
+    number_from_env, operator, sh, sized,
 };
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -335,7 +335,6 @@ fn listed_paths(folder: &Path) -> Vec<PathBuf> {
 /// the second time while it is cut off.
 #[test]
 fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_nodes_and_sync_are_killed() {
-    const CHANGES: usize = 1_000;
     /// Long enough that connections are given up.
     const CUT: Duration = Duration::from_secs(4);
     let mut kept = Kept::apart();
@@ -343,7 +342,7 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
     let mut programs = Programs { dice, written: BTreeMap::new(), unseen: 0 };
     let mut sync = kept.start(&[]);
     let mut killed = None;
-    for number in 0..CHANGES {
+    for number in (0..1_000).step_by(sized(2, 1)) {
         let side = if programs.dice.below(2) == 0 { &kept.here } else { &kept.there };
         programs.change(side, number);
         std::thread::sleep(Duration::from_millis(programs.dice.below(10) as u64));

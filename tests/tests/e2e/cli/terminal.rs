@@ -1,6 +1,8 @@
 //! Commands as a person at the terminal meets them: their messages, their exit codes, and the things that they leave behind.
 
-use baton_tests::harness::{Cluster, Mount, Process, baton, eventually, folder, free_address, need_fuse, sh, try_sh};
+use baton_tests::harness::{
+    Cluster, Mount, Process, baton, eventually, folder, free_address, need_fuse, sh, sized, try_sh,
+};
 use rustix::process::Signal;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -234,6 +236,7 @@ fn nodes_are_restarted_one_after_the_other_by_the_book() {
         scope.spawn(|| {
             while !stop.load(Ordering::SeqCst) {
                 std::fs::write(mount.path("busy"), "again").unwrap();
+                std::thread::sleep(Duration::from_millis(sized(30, 0)));
             }
         });
         waits();

@@ -1,6 +1,6 @@
 //! The change stream: `baton watch` shows what anybody changes anywhere.
 
-use baton_tests::harness::{Cluster, Mount, Process, baton, eventually, folder, need_fuse, sh};
+use baton_tests::harness::{Cluster, Mount, Process, baton, eventually, folder, need_fuse, sh, sized};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -91,28 +91,29 @@ fn a_change_is_shown_within_milliseconds() {
     assert!(took[10] < Duration::from_millis(100), "half of the changes took longer than {:?}: {took:?}", took[10]);
 }
 
-/// Programs on four mounts make, rename and remove files, 10,000 changes in all, while the leader is killed twice.
+/// Programs on four mounts make, rename and remove files (10,000 changes at the full size), while the leader is killed twice.
 #[test]
 fn nothing_is_missed_and_nothing_comes_twice_though_nodes_are_killed() {
     need_fuse();
-    const FILES: usize = 625;
+    let files = sized(30, 625);
     let mut cluster = Cluster::start();
     let mounts: Vec<Mount> = (0..4).map(|_| cluster.mount()).collect();
     let watch = watch(&cluster, &[]);
     let work = |number: usize| {
         let name = |file: usize| format!("{number}-{file}");
         let at = mounts[number].dir();
-        for file in 0..FILES {
+        for file in 0..files {
             std::fs::write(at.join(name(file)), "x").unwrap();
             std::fs::rename(at.join(name(file)), at.join(name(file) + "-moved")).unwrap();
             std::fs::remove_file(at.join(name(file) + "-moved")).unwrap();
+            std::thread::sleep(Duration::from_millis(sized(100, 0)));
         }
     };
     std::thread::scope(|scope| {
         let working: Vec<_> = (0..4).map(|number| scope.spawn(move || work(number))).collect();
-        for _ in 0..2 {
-            let seen = shown(&watch).len();
-            eventually("work goes on", Duration::from_secs(60), || (shown(&watch).len() > seen + 500).then_some(()));
+        for kill in 1..=2 {
+            let goes_on = || (watch.said().lines().count() > kill * 4 * files).then_some(());
+            eventually("another quarter of the work is done", Duration::from_secs(60), goes_on);
             let leader = cluster.leader();
             cluster.kill(leader);
             eventually("another leader", SOON, || Some(cluster.leader()).filter(|now| *now != leader));
@@ -128,7 +129,7 @@ fn nothing_is_missed_and_nothing_comes_twice_though_nodes_are_killed() {
         let path = line["path"].as_str().unwrap().trim_end_matches("-moved").to_owned();
         told.entry(path).or_default().push(line["change"].as_str().unwrap().to_owned());
     }
-    assert_eq!(told.len(), 4 * FILES + 1);
+    assert_eq!(told.len(), 4 * files + 1);
     let strange =
         told.iter().find(|(path, words)| *path != "/end" && **words != ["created", "written", "renamed", "removed"]);
     assert_eq!(strange, None);

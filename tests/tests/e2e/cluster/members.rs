@@ -2,7 +2,7 @@
 //! other. No program sees an error, and every result that they were promised is there.
 
 use baton_tests::harness::load::{Stops, assert_kept, longest_gap, repeats, under_load};
-use baton_tests::harness::{Cluster, Mount, SmallDisk, eventually, eventually_ok, folder, program, sh};
+use baton_tests::harness::{Cluster, Mount, SmallDisk, eventually, eventually_ok, folder, program, sh, sized};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ fn a_node_joins_under_load_takes_its_share_and_the_leader_leaves_for_good() {
 /// Three disks are so full that the next megabyte would be too much, and one is empty.
 #[test]
 fn a_node_that_joins_full_disks_makes_room_on_them() {
-    let disks = [(); 3].map(|()| SmallDisk::new(700));
+    let disks = [(); 3].map(|()| SmallDisk::new(sized(560, 700)));
     let [Some(_), Some(_), Some(_)] = &disks else { return };
     let folders: Vec<_> = disks.iter().flatten().map(|disk| disk.path().join("node")).collect();
     let mut cluster = Cluster::start_in(&folders);
@@ -219,9 +219,10 @@ fn nobody_leaves_while_another_lacks_what_it_should_keep() {
     }
 }
 
-const GIT: &str = "set -e; n=$(cat n); cd one; mkdir d$n; for j in 1 2 3 4 5 6 7 8; do echo $n $j > d$n/f$j; done; \
-                   git add .; git -c gc.auto=0 commit -qm c$n; git push -q origin HEAD:main; cd ..; \
-                   rm -rf two; git clone -q -b main origin.git two; [ $(ls -d two/d* | wc -l) = $n ]; echo $((n + 1)) > n";
+const GIT: &str = "set -e; n=$(cat n); cd one; mkdir d$n; for j in $(seq $files); do echo $n $j > d$n/f$j; done; \
+                   git add .; git -c gc.auto=0 commit -qm c$n; cd ..; echo $((n + 1)) > n";
+const CLONE: &str = "git -C one push -q origin HEAD:main; rm -rf two; git clone -q -b main origin.git two; \
+                     [ $(ls -d two/d* | wc -l) = $n ]";
 const SQLITE: &str = "sqlite3 -cmd '.timeout 60000' t.db 'insert into t select count(*) from t'";
 
 /// The programs get on before the first restart, between each two, and after the last.
@@ -233,7 +234,7 @@ fn nodes_started_anew_one_after_the_other_disturb_no_program() {
     let (git, db) = (a.folder("git"), b.folder("db"));
     let (has_git, has_sqlite) = (program("git").is_some(), program("sqlite3").is_some());
     if has_git {
-        let one = "git init -q --bare origin.git; git clone -q origin.git one; echo 1 > n; cd one; \
+        let one = "git init -q --template= --bare origin.git; git clone -q --template= origin.git one; echo 1 > n; cd one; \
                    git config user.email a@b; git config user.name n";
         sh(&git, one);
     }
@@ -259,7 +260,9 @@ fn nodes_started_anew_one_after_the_other_disturb_no_program() {
     };
     let promised = std::thread::scope(|scope| {
         if has_git {
-            scope.spawn(|| repeats(&git, GIT, &stop, &committed));
+            scope.spawn(|| {
+                repeats(&git, &format!("files={}; {GIT}; {}", sized(1, 8), sized("", CLONE)), &stop, &committed)
+            });
         }
         if has_sqlite {
             scope.spawn(|| repeats(&db, SQLITE, &stop, &inserted));
@@ -279,7 +282,7 @@ fn nodes_started_anew_one_after_the_other_disturb_no_program() {
     let (committed, inserted) = (committed.load(Ordering::SeqCst), inserted.load(Ordering::SeqCst));
     let fresh = cluster.mount();
     if has_git {
-        let count = "cd two; git fsck --strict --no-progress; git rev-list --count HEAD";
+        let count = &format!("cd {}; git fsck --strict --no-progress; git rev-list --count HEAD", sized("one", "two"));
         assert_eq!(sh(&fresh.path("git"), count).trim(), committed.to_string());
     }
     if has_sqlite {

@@ -3,7 +3,8 @@
 use baton_node::storage::{LogWrite, RaftLog};
 use baton_tests::harness::load::{Stops, assert_kept, longest_gap, under_load};
 use baton_tests::harness::{
-    Cluster, Mount, Process, SmallDisk, baton, eventually, folder, number_from_env, ran_alone, sh, try_sh, with_baton,
+    Cluster, Mount, Place, Process, SmallDisk, baton, eventually, folder, number_from_env, ran_alone, sh, sized,
+    try_sh, with_baton,
 };
 use raft::eraftpb::Entry;
 use std::fs::File;
@@ -287,7 +288,7 @@ fn a_full_disk_is_enospc_until_something_is_deleted_and_reading_goes_on() {
 
 #[test]
 fn put_to_disks_that_fill_up_says_so_leaves_nothing_half_there_and_goes_on_when_there_is_room() {
-    let Some(disk) = SmallDisk::new(1500) else { return };
+    let Some(disk) = SmallDisk::new(sized(1200, 1500)) else { return };
     let cluster = Cluster::start_in(&[1, 2, 3].map(|id| disk.path().join(format!("node-{id}"))));
     let (here, head) = (folder("put"), with_baton(&cluster.addresses()));
     let sh = |lines: &str| sh(&here, &(head.clone() + lines));
@@ -314,12 +315,16 @@ fn put_to_disks_that_fill_up_says_so_leaves_nothing_half_there_and_goes_on_when_
 /// Small writes lie in the state of every node, in a file that does not get smaller by itself.
 #[test]
 fn small_files_that_are_deleted_make_room() {
-    let disks = [(); 3].map(|()| SmallDisk::new(700));
+    let disks = [(); 3].map(|()| SmallDisk::new(sized(560, 700)));
     let [Some(_), Some(_), Some(_)] = &disks else { return };
     let cluster = Cluster::start_in(&disks.iter().flatten().map(|disk| disk.path().join("node")).collect::<Vec<_>>());
     let mount = cluster.mount();
-    for number in 0..1200 {
-        std::fs::write(mount.path(&format!("small-{number}")), random(number, 60_000)).unwrap();
+    let place = Place::new(&cluster, "small");
+    for numbers in [0..1000, 1000..1200] {
+        for number in numbers {
+            std::fs::write(place.here.join(format!("small-{number}")), random(number, 60_000)).unwrap();
+        }
+        place.sh("baton put . /; rm small-*");
     }
     // Something else takes part of the room, so that the state's own file fills these disks.
     disks.iter().flatten().for_each(|disk| disk.fill_up_to(240));
@@ -410,7 +415,7 @@ fn bits_flipped_all_over_one_nodes_disk_are_never_served_and_are_repaired() {
     sh(mount.dir(), "mkdir small; for n in $(seq 40); do echo $n > small/$n; done");
     let before = sh(mount.dir(), all);
     let victim = follower(&cluster);
-    let flips = number_from_env("BATON_FLIPS", 16);
+    let flips = number_from_env("BATON_FLIPS", sized(8, 16));
     let (mut rebuilt, mut refused) = (0, 0);
     for flip in 1..=flips {
         let runs = flip % 3 == 0;
@@ -504,7 +509,7 @@ fn a_deep_check_of_a_cluster_that_falls_silent_looks_again() {
 /// one. Without the two nothing can be decided, but everything can be read. All goes on when there is room.
 #[test]
 fn disks_filled_to_the_brim_stop_no_program_while_a_majority_has_room_and_reading_goes_on() {
-    let [Some(one), Some(two), Some(three)] = [(); 3].map(|()| SmallDisk::new(1000)) else { return };
+    let [Some(one), Some(two), Some(three)] = [(); 3].map(|()| SmallDisk::new(sized(400, 1000))) else { return };
     let disks = [one, two, three];
     let cluster = Cluster::start_in(&[0, 1, 2].map(|at| disks[at].path().join("node")));
     let (a, b) = (cluster.mount(), cluster.mount());

@@ -2,12 +2,13 @@
 //! mounts are real, each in a network namespace of its own. Afterwards every result that programs were promised must be
 //! there, and the system calls that programs on all mounts recorded are judged.
 //!
-//! A minute by default; `BATON_CHAOS_SECONDS=3600` for an hour, `BATON_CHAOS_SEED` for another order,
+//! 15 seconds by default; `BATON_FULL=1 BATON_CHAOS_SECONDS=3600` for an hour, `BATON_CHAOS_SEED` for another order,
 //! `BATON_CHAOS_ONLY=KillLeader` for one thing alone.
 
 use baton_tests::harness::load::{Promised, Stops, assert_kept, longest_between, repeats, under_load, until_killed};
 use baton_tests::harness::{
     Cluster, Dice, FalseClock, Mount, Net, SmallDisk, eventually, folder, number_from_env, program, ran_alone, sh,
+    sized,
 };
 use baton_tests::history::{self, Recorders};
 use rustix::process::Signal;
@@ -246,7 +247,7 @@ fn counts(file: &Path, stop: &AtomicBool) -> u64 {
         file.sync_all().unwrap();
         rustix::fs::flock(&file, rustix::fs::FlockOperation::Unlock).unwrap();
         counted += 1;
-        std::thread::sleep(Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(sized(200, 20)));
     }
     counted
 }
@@ -262,7 +263,7 @@ fn every_promised_result_outlives_everything_that_goes_wrong() {
     }
     let Some(net) = Net::start(NODES + 3) else { return };
     net.enter();
-    let Some(disk) = SmallDisk::new(3_000) else { return };
+    let Some(disk) = SmallDisk::new(sized(500, 3_000)) else { return };
     let clocks: Vec<FalseClock> = (0..NODES).map_while(|_| FalseClock::new()).collect();
     assert!(clocks.iter().all(FalseClock::is_believed));
     let folders = [folder("node"), folder("node"), disk.path().join("node")];
@@ -270,7 +271,7 @@ fn every_promised_result_outlives_everything_that_goes_wrong() {
     let addresses = cluster.addresses();
     let mounts = [Mount::start_at(&net, A, &addresses), Mount::start_at(&net, B, &addresses)];
     let seed = number_from_env("BATON_CHAOS_SEED", 1);
-    let runs_for = Duration::from_secs(number_from_env("BATON_CHAOS_SECONDS", 30));
+    let runs_for = Duration::from_secs(number_from_env("BATON_CHAOS_SECONDS", sized(15, 30)));
     let loads: [PathBuf; 2] = [mounts[0].folder("load"), mounts[1].path("load")];
     let counters = [mounts[0].path("counter"), mounts[1].path("counter")];
     let (git, db) = (mounts[0].folder("git"), mounts[1].folder("db"));

@@ -1,7 +1,7 @@
 //! The node that a mount works with is lost. Programs keep what they have open, and the mount soon goes to another node.
 
 use baton_tests::harness::load::{Stops, contents, until_once_within};
-use baton_tests::harness::{Cluster, Mount, eventually, eventually_ok};
+use baton_tests::harness::{Cluster, Mount, eventually, eventually_ok, sized};
 use rustix::process::Signal;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -90,6 +90,7 @@ fn gap(cluster: &mut Cluster, signal: Signal) -> Duration {
                 );
                 longest = longest.max(began.elapsed());
                 operations += 1;
+                std::thread::sleep(Duration::from_millis(sized(20, 0)));
             }
             (operations, longest)
         });

@@ -1,7 +1,7 @@
 //! A mount that hangs can be ended, and its programs come free.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, Net, folder};
+use baton_tests::harness::{Cluster, Mount, Net, folder, sized};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
@@ -144,7 +144,7 @@ fn programs_come_free_whenever_their_mount_is_killed() {
             }
         });
         let _stops = Stops(&stop);
-        for round in 0..12 {
+        for round in 0..sized(6, 12) {
             let mount = cluster.mount();
             let folder = mount.path("busy");
             // This folder is gone when nothing is mounted any more.

@@ -1,8 +1,8 @@
 //! kill -9: of all nodes at once, of one in three, of a disk, of a mount. Programs on the mounts see nothing but a
 //! pause, and every result that they were promised is there.
 
-use baton_tests::harness::load::{assert_kept, data, longest_gap, slower_than, under_load};
-use baton_tests::harness::{Cluster, Mount, eventually, number_from_env, sh};
+use baton_tests::harness::load::{assert_kept, data, longest_gap, slower_than, under_load, until_once_within};
+use baton_tests::harness::{Cluster, Mount, eventually, number_from_env, sh, sized};
 use rustix::process::Signal;
 use std::fs::File;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 fn all_nodes_killed_at_once_lose_nothing_that_was_answered_for() {
     let mut cluster = Cluster::start();
     let (a, b) = (cluster.mount(), cluster.mount());
-    for round in 1..=number_from_env("BATON_KILL_ROUNDS", 3) {
+    for round in 1..=number_from_env("BATON_KILL_ROUNDS", sized(1, 3)) {
         let name = format!("round-{round}");
         let folders = [a.folder(&name), b.path(&name)];
         let promised = under_load(&folders, || {
@@ -38,14 +38,14 @@ fn nodes_killed_one_after_the_other_lose_nothing_that_was_answered_for() {
     let mut cluster = Cluster::start();
     let (a, b) = (cluster.mount(), cluster.mount());
     let (mut killed, mut leaders, mut longest) = (0, 0, Duration::ZERO);
-    let kills = number_from_env("BATON_KILLS", 10);
+    let kills = number_from_env("BATON_KILLS", sized(4, 10));
     while killed < kills {
         let name = format!("after-{killed}");
         let folders = [a.folder(&name), b.path(&name)];
         let began = Instant::now();
         let mut events = Vec::new();
         let promised = under_load(&folders, || {
-            for _ in 0..10 {
+            for _ in 0..10.min(kills - killed) {
                 killed += 1;
                 let leader = cluster.leader();
                 let victim = if killed % 4 == 0 { leader } else { killed % 3 + 1 };
@@ -90,7 +90,7 @@ fn a_leader_that_is_lost_holds_nobody_up_for_long() {
     let mut cluster = Cluster::start();
     let (a, b) = (cluster.mount(), cluster.mount());
     for (loss, within) in [(Loss::Killed, 3), (Loss::Frozen, 3), (Loss::KilledWithAMount, 10)] {
-        let mut lose = |round: u64| {
+        let lose = |round: usize| {
             let name = format!("{loss:?}-{round}");
             let folders = [a.folder(&name), b.path(&name)];
             let third = matches!(loss, Loss::KilledWithAMount).then(|| cluster.mount());
@@ -121,7 +121,8 @@ fn a_leader_that_is_lost_holds_nobody_up_for_long() {
             assert_kept(&promised, &folders[1]);
             longest_gap(&promised)
         };
-        let gaps: Vec<Duration> = (0..3).map(&mut lose).collect();
+        // At the full size, all three rounds run, however short the first one is.
+        let gaps = until_once_within(Duration::from_secs(sized(within, 0)), lose);
         println!("the leader {loss:?}: longest operations {gaps:?}");
         let (shortest, longest) = (gaps.iter().min().unwrap(), gaps.iter().max().unwrap());
         assert!(*shortest < Duration::from_secs(within) && *longest < Duration::from_secs(12), "{loss:?}: {gaps:?}");

@@ -1,7 +1,7 @@
 //! A leader is cut off, together with mounts that work with it. Nobody there reads anything old, and the majority goes on.
 
 use baton_tests::harness::load::{longest_gap, under_load, until_once_within};
-use baton_tests::harness::{Cluster, Mount, Net, eventually, folder};
+use baton_tests::harness::{Cluster, Mount, Net, eventually, folder, sized};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -103,6 +103,7 @@ impl Scene {
                             std::thread::sleep(Duration::from_millis(10));
                         }
                         reads.push(read);
+                        std::thread::sleep(Duration::from_millis(sized(1, 0)));
                     }
                     reads
                 })

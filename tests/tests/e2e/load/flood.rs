@@ -1,7 +1,7 @@
 //! A program that floods is held back, and the others are not.
 
-use baton_tests::harness::flood::{Sends, beside, heedless, rounds_during};
-use baton_tests::harness::{Cluster, Mount, heavy_turn};
+use baton_tests::harness::flood::{Sends, beside, heedless, paced_rounds_during};
+use baton_tests::harness::{Cluster, Mount, heavy_turn, sized};
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ fn a_program_goes_on_beside_a_mount_that_floods() {
     let mut cluster = Cluster::start();
     let (one, flood) = (cluster.mount(), cluster.mount());
     let before = memory(&mut cluster);
-    let (alone, beside, bytes) = beside(&one.folder("one"), &flood.folder("flood"), 64, Duration::from_secs(6));
+    let (alone, beside, bytes) =
+        beside(&one.folder("one"), &flood.folder("flood"), 64, Duration::from_secs(sized(4, 6)));
     println!(
         "alone {} rounds, longest {:?}; beside {} MB {} rounds, longest {:?}",
         alone.count(),
@@ -38,12 +39,14 @@ fn a_client_that_waits_for_no_answer_is_not_read_and_fills_nobodys_memory() {
     rustix::fs::setxattr(one.path("flood"), "user.flood", value.as_bytes(), rustix::fs::XattrFlags::empty()).unwrap();
     let leader = cluster.leader();
     let follower = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
+    let pause = Duration::from_millis(sized(50, 0));
     for (node, sends) in
         [(leader, Sends::Changes), (follower, Sends::Changes), (leader, Sends::Questions), (follower, Sends::Questions)]
     {
         let before = memory(&mut cluster);
         let address = cluster.address(node).to_owned();
-        let (rounds, taken) = rounds_during(&folder, || heedless(&address, object, sends, Duration::from_secs(4)));
+        let (rounds, taken) =
+            paced_rounds_during(&folder, pause, || heedless(&address, object, sends, Duration::from_secs(4)));
         let after = memory(&mut cluster);
         println!(
             "{sends:?} at node {node} of which {leader} leads: {} MB taken; {} rounds beside it, longest {:?}; memory {after:?} MiB",

@@ -1,11 +1,11 @@
 //! Memory is bounded: processes that stop and go on leave no queue that grows.
 
 use baton_tests::harness::load::{assert_kept, longest_gap, under_load};
-use baton_tests::harness::{Cluster, Mount, number_from_env, ran_alone};
+use baton_tests::harness::{Cluster, Mount, number_from_env, ran_alone, sized};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// A mount and its node are frozen and thawed in turn, under load. Half a minute by default; `BATON_FREEZE_SECONDS=3600` for an hour.
+/// A mount and its node are frozen and thawed in turn, under load. Three rounds by default; `BATON_FREEZE_SECONDS=3600` for an hour.
 #[test]
 fn a_mount_and_its_node_that_freeze_and_thaw_leave_memory_where_it_was() {
     if ran_alone() {
@@ -15,12 +15,12 @@ fn a_mount_and_its_node_that_freeze_and_thaw_leave_memory_where_it_was() {
     let mut a = Mount::start(&cluster.addresses());
     let mut b = cluster.mount();
     let folders = [a.folder("load"), b.path("load")];
-    let runs_for = Duration::from_secs(number_from_env("BATON_FREEZE_SECONDS", 30));
+    let runs_for = Duration::from_secs(number_from_env("BATON_FREEZE_SECONDS", sized(15, 30)));
     let began = Instant::now();
     // The memory of every process after each round: nodes, then mounts.
     let mut seen: Vec<Vec<u64>> = Vec::new();
     let promised = under_load(&folders, || {
-        while began.elapsed() < runs_for {
+        while began.elapsed() < runs_for || seen.len() < 3 {
             a.process().signal(Signal::STOP);
             std::thread::sleep(Duration::from_millis(2_500));
             a.process().signal(Signal::CONT);

@@ -1,17 +1,23 @@
 //! Small writes leave the state and become slices in the background. Programs notice nothing.
 
-use baton_tests::harness::{Cluster, Mount, eventually, eventually_ok};
+use baton_core::meta::ops::{Write, WriteAt, WriteData};
+use baton_core::mount::Call;
+use baton_core::types::Ino;
+use baton_tests::harness::{Api, Cluster, Mount, eventually, eventually_ok, sized};
 use std::fs::File;
 use std::io::Write as _;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 use std::time::Duration;
 
-const PIECE: usize = 8 << 10;
+/// Returns the length of a write. The files are equally long at both sizes of the test.
+fn length() -> usize {
+    sized(32 << 10, 8 << 10)
+}
 
 /// Returns bytes that differ from piece to piece and from time to time.
 fn piece(number: usize, time: usize) -> Vec<u8> {
-    (0..PIECE).map(|at| (at / 7 + number * 31 + time * 101) as u8).collect()
+    (0..length()).map(|at| (at / 7 + number * 31 + time * 101) as u8).collect()
 }
 
 fn reads(path: &Path, bytes: &[u8]) {
@@ -29,8 +35,8 @@ fn files_written_in_small_pieces_become_slices_though_the_leader_is_killed() {
     let mut streamed = File::create(a.path(stream)).unwrap();
     let tabled = File::create(b.path(table)).unwrap();
     let mut logged = File::options().append(true).create(true).open(a.path(log)).unwrap();
-    let (mut of_stream, mut of_table, mut of_log) = (Vec::new(), vec![0; 256 * PIECE], Vec::new());
-    let half = 512;
+    let (mut of_stream, mut of_table, mut of_log) = (Vec::new(), vec![0; 2 << 20], Vec::new());
+    let (half, places) = ((4 << 20) / length(), of_table.len() / length());
     for number in 0..2 * half {
         if number == half {
             eventually("something is merged while more is written", Duration::from_secs(30), || {
@@ -40,11 +46,11 @@ fn files_written_in_small_pieces_become_slices_though_the_leader_is_killed() {
         }
         streamed.write_all(&piece(number, 0)).unwrap();
         of_stream.extend(piece(number, 0));
-        let (place, bytes) = (number * 37 % 256, piece(number, 1));
-        tabled.write_all_at(&bytes, (place * PIECE) as u64).unwrap();
-        of_table[place * PIECE..(place + 1) * PIECE].copy_from_slice(&bytes);
+        let (place, bytes) = (number * 37 % places, piece(number, 1));
+        tabled.write_all_at(&bytes, (place * length()) as u64).unwrap();
+        of_table[place * length()..(place + 1) * length()].copy_from_slice(&bytes);
         if number % 4 == 0 {
-            let line = format!("line {number} of the log, {}\n", "and so on ".repeat(number % 90));
+            let line = format!("line {number} of the log, {}\n", "and so on ".repeat(number % 90 * sized(4, 1)));
             logged.write_all(line.as_bytes()).unwrap();
             of_log.extend(line.into_bytes());
         }
@@ -92,11 +98,20 @@ fn a_file_in_thousands_of_pieces_is_read_whole() {
     let (a, b) = (cluster.mount(), cluster.mount());
     let file = File::options().read(true).write(true).create_new(true).open(a.path("f")).unwrap();
     let mut bytes = vec![0; PIECES * 16];
+    let (mut api, ino) = (Api::connect(&cluster.addresses(), 512).unwrap(), Ino(file.metadata().unwrap().ino()));
+    // The small form sends most pieces at once, past the mount.
+    let past = sized(PIECES - 50, 0);
     for number in 0..PIECES {
         let piece = [b'0' + (number % 75) as u8; 4];
-        file.write_all_at(&piece, number as u64 * 16).unwrap();
+        if number < past {
+            let (at, data) = (WriteAt::Offset(number as u64 * 16), WriteData::Inline(piece.to_vec().into()));
+            api.begin(Call::Do(Write { ino, at, data, kill_suid: false }.into())).unwrap();
+        } else {
+            file.write_all_at(&piece, number as u64 * 16).unwrap();
+        }
         bytes[number * 16..number * 16 + 4].copy_from_slice(&piece);
     }
+    api.finish().unwrap();
     bytes.truncate(PIECES * 16 - 12);
     for at_once in [&file, &File::open(a.path("f")).unwrap(), &File::open(b.path("f")).unwrap()] {
         let mut read = vec![1; bytes.len()];

@@ -2,7 +2,7 @@
 //! the other changes the answers.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, baton, folder, number_from_env, ran_alone, sh, sh_within};
+use baton_tests::harness::{Cluster, Mount, Place, baton, folder, number_from_env, ran_alone, sh, sh_within, sized};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata, OpenOptions};
@@ -45,7 +45,7 @@ fn changes_by_one_mount_are_seen_by_the_other_despite_its_cache() {
     for i in 0..5 {
         fs::write(here.join(format!("f{i}")), format!("first {i}")).unwrap();
     }
-    let rounds = number_from_env("BATON_CACHE_ROUNDS", 3);
+    let rounds = number_from_env("BATON_CACHE_ROUNDS", sized(2, 3));
     for round in 0..rounds {
         let (f, g) = (here.join("f0"), there.join("f0"));
         get_to_know(&there);
@@ -154,7 +154,7 @@ fn a_file_is_its_new_owners_on_every_mount_at_once() {
             format!("setpriv --reuid {user} --regid {user} --clear-groups {line} 2>/dev/null && echo yes || echo no");
         sh(b.dir(), &line).trim() == "yes"
     };
-    for round in 0..number_from_env("BATON_CACHE_ROUNDS", 3) {
+    for round in 0..number_from_env("BATON_CACHE_ROUNDS", sized(2, 3)) {
         let name = format!("shared/{round}");
         fs::write(a.path(&name), "x").unwrap();
         std::os::unix::fs::chown(a.path(&name), Some(1111), None).unwrap();
@@ -238,7 +238,7 @@ fn a_file_that_is_replaced_is_always_there_and_whole() {
         let lookers: Vec<_> =
             [&a, &b, &b].map(|mount| mount.path("f")).into_iter().map(|path| scope.spawn(|| look(path))).collect();
         let stops = Stops(&over);
-        for n in 1..=number_from_env("BATON_CACHE_RENAMES", 200) {
+        for n in 1..=number_from_env("BATON_CACHE_RENAMES", sized(55, 200)) {
             fs::write(&spare, version(n)).unwrap();
             fs::rename(&spare, &file).unwrap();
             written.store(n, Ordering::SeqCst);
@@ -259,7 +259,7 @@ fn of_all_programs_that_make_a_name_one_succeeds() {
     let cluster = Cluster::start();
     let (a, b) = two(&cluster);
     let dir = a.folder("race");
-    let rounds = number_from_env("BATON_CACHE_RACES", 100);
+    let rounds = number_from_env("BATON_CACHE_RACES", sized(30, 100));
     let dirs = [dir.clone(), b.path("race"), dir, b.path("race")];
     let won: u64 = thread::scope(|scope| {
         let racers = dirs.map(|dir| {
@@ -280,7 +280,7 @@ fn a_link_that_appears_while_a_file_is_made_is_followed() {
     let (a, b) = two(&cluster);
     let (here, there) = (a.folder("links"), b.path("links"));
     let mut links = 0;
-    for round in 0..number_from_env("BATON_CACHE_RACES", 100) {
+    for round in 0..number_from_env("BATON_CACHE_RACES", sized(30, 100)) {
         let (name, target) = (format!("{round}"), format!("{round}-target"));
         let start = Barrier::new(2);
         thread::scope(|scope| {
@@ -304,7 +304,7 @@ fn mounts_that_work_in_one_directory_do_not_lock_each_other_up() {
     let (a, b) = two(&cluster);
     let dir = a.folder("both");
     let dirs = [dir, b.path("both")];
-    let rounds = number_from_env("BATON_CACHE_ROUNDS", 3);
+    let rounds = number_from_env("BATON_CACHE_ROUNDS", sized(2, 3));
     for round in 0..rounds {
         for i in 0..20 {
             fs::write(dirs[i % 2].join(format!("{round}-{i}")), "x").unwrap();
@@ -337,7 +337,7 @@ fn mounts_that_work_in_one_directory_do_not_lock_each_other_up() {
 fn appended_lines_are_all_there_whole_and_in_order() {
     let cluster = Cluster::start();
     let (a, b) = two(&cluster);
-    let times = number_from_env("BATON_CACHE_APPENDS", 200);
+    let times = number_from_env("BATON_CACHE_APPENDS", sized(30, 200));
     let append = |mount: &Mount, who: usize| {
         let path = mount.path("log");
         move || {
@@ -390,7 +390,7 @@ fn a_program_that_follows_a_growing_file_reads_no_zeros() {
         }
         let _over = Stops(&over);
         let mut log = OpenOptions::new().append(true).open(a.path("log")).unwrap();
-        for line in 0..number_from_env("BATON_CACHE_LINES", 1_000) {
+        for line in 0..number_from_env("BATON_CACHE_LINES", sized(200, 1_000)) {
             log.write_all(format!("line {line}, {}\n", "x".repeat(line as usize % 60)).as_bytes()).unwrap();
         }
         over.store(true, Ordering::SeqCst);
@@ -426,7 +426,7 @@ fn a_mount_that_slept_knows_nothing_old() {
     let (mut a, b) = two(&cluster);
     let (here, there) = (a.folder("d"), b.path("d"));
     fs::write(here.join("f"), "old").unwrap();
-    for round in 0..number_from_env("BATON_CACHE_ROUNDS", 3) {
+    for round in 0..number_from_env("BATON_CACHE_ROUNDS", sized(2, 3)) {
         get_to_know(&here);
         let kept = File::open(here.join("f")).unwrap();
         a.process().signal(Signal::STOP);
@@ -481,7 +481,7 @@ fn a_tree_that_is_copied_here_is_the_same_there() {
         &from,
         "mkdir -p x/y/z; for i in $(seq 40); do echo $i > x/y/f$i; ln -s ../f$i x/y/z/l$i; done; chmod 700 x/y/z",
     );
-    for round in 0..3 {
+    for round in 0..sized(2, 3) {
         let (one, other) = if round % 2 == 0 { (&a, &b) } else { (&b, &a) };
         let line = format!(
             "rm -rf {one}/t; cp -a {from} {one}/t; diff -r --no-dereference {from} {other}/t; (cd {other} && find t | sort) > {from}.o; \
@@ -582,9 +582,9 @@ fn without_nodes_a_soft_mount_gives_up_and_a_hard_one_waits() {
 fn a_listing_with_all_attributes_costs_a_few_messages() {
     const FILES: usize = 1_000;
     let cluster = Cluster::start();
-    let made = Mount::start(&cluster.addresses());
-    let dir = made.folder("many");
-    (0..FILES).for_each(|number| fs::write(dir.join(format!("file {number}")), "text").unwrap());
+    let place = Place::new(&cluster, "many");
+    (0..FILES).for_each(|number| fs::write(place.here.join(format!("file {number}")), "text").unwrap());
+    place.sh("baton put . $T");
     for node in 1..=3 {
         let mount = Mount::start_with(cluster.address(node), &["--metrics", "127.0.0.1:0"]);
         let sent =
@@ -737,7 +737,7 @@ fn a_directory_that_another_mount_moved_is_found_and_moved_on() {
     for dir in ["x", "y", "z"] {
         fs::create_dir(here.join(dir)).unwrap();
     }
-    let rounds = number_from_env("BATON_CACHE_MOVES", 20);
+    let rounds = number_from_env("BATON_CACHE_MOVES", sized(6, 20));
     let moves = |kind: &str| {
         for round in 0..rounds {
             let [x, y, z] = ["x", "y", "z"].map(|dir| format!("{dir}/{kind}{round}"));
@@ -804,7 +804,7 @@ fn names_in_use_stay_valid_when_another_mount_touches_them() {
     let mut program = program.arg("600").current_dir(&dir).stdin(File::open(&file).unwrap()).spawn().unwrap();
     let links = ["cwd", "fd/0"].map(|link| PathBuf::from(format!("/proc/{}/{link}", program.id())));
     let mut paths = Vec::new();
-    for _ in 0..number_from_env("BATON_CACHE_ROUNDS", 3) {
+    for _ in 0..number_from_env("BATON_CACHE_ROUNDS", sized(2, 3)) {
         get_to_know(a.dir());
         get_to_know(&dir);
         // The folder is not empty, so this fails.
@@ -828,7 +828,7 @@ fn the_kernels_pages_show_what_the_other_mount_wrote() {
     fs::write(a.path("f"), vec![b'0'; 16 * PAGE]).unwrap();
     let open = |mount: &Mount| OpenOptions::new().read(true).write(true).open(mount.path("f")).unwrap();
     let (here, there) = (open(&a), open(&b));
-    let (folder, rounds) = (folder("sent"), number_from_env("BATON_CACHE_SENDS", 100));
+    let (folder, rounds) = (folder("sent"), number_from_env("BATON_CACHE_SENDS", sized(30, 100)));
     let send = |at: u64| {
         let (sent, mut from) = (folder.join("sent"), at);
         assert_eq!(rustix::fs::sendfile(File::create(&sent).unwrap(), &here, Some(&mut from), PAGE).unwrap(), PAGE);

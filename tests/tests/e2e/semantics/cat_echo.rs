@@ -2,14 +2,14 @@
 //!
 //! Each test has a folder of its own on the one cluster of this file; `$a` and `$b` are that folder on the two mounts.
 
-use baton_tests::harness::{Cluster, Mount, Outcome, sh, try_sh};
+use baton_tests::harness::{Cluster, Mount, Outcome, Place, sh, sized, try_sh};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
 struct Two {
     a: Mount,
     b: Mount,
-    _cluster: Cluster,
+    cluster: Cluster,
 }
 
 fn two() -> &'static Two {
@@ -19,7 +19,7 @@ fn two() -> &'static Two {
         let addresses: Vec<&str> = cluster.ids().into_iter().map(|id| cluster.address(id)).collect();
         // Each begins at another node.
         let (a, b) = (Mount::start(&addresses.join(",")), Mount::start(&[addresses[2], addresses[1]].join(",")));
-        Two { a, b, _cluster: cluster }
+        Two { a, b, cluster }
     })
 }
 
@@ -147,9 +147,10 @@ fn find_meets_everything_once() {
 #[test]
 fn a_directory_larger_than_one_answer_is_listed_whole() {
     let here = here("large");
-    here.sh("cd $a; seq 1400 | xargs touch");
+    Place::new(&two().cluster, "large").sh("seq 1400 | xargs touch; baton put . $T");
     here.says("ls $b | sort -n | md5sum | cut -c1-32", here.sh("seq 1400 | md5sum | cut -c1-32").trim_end());
-    here.says("cd $b; seq 700 | xargs rm; ls $a | wc -l", "700");
+    let removed = sized(50, 700);
+    here.says(&format!("cd $b; seq {removed} | xargs rm; ls $a | wc -l"), &(1400 - removed).to_string());
 }
 
 #[test]
@@ -204,18 +205,19 @@ fn set_o_noclobber_lets_one_of_two_win() {
 }
 
 #[test]
-fn two_mounts_append_a_thousand_lines_each_and_none_is_lost_or_torn() {
+fn two_mounts_append_many_lines_each_and_none_is_lost_or_torn() {
     let here = here("appenders");
+    let each = sized(150, 1_000);
     let by = |mount: &str| {
-        format!("for n in $(seq 1000); do echo {mount} $n some text that makes the line longer >> ${mount}/log; done")
+        format!("for n in $(seq {each}); do echo {mount} $n some text that makes the line longer >> ${mount}/log; done")
     };
     here.sh(&format!("({}) & ({}) & wait", by("a"), by("b")));
     let log = std::fs::read_to_string(here.b.join("log")).unwrap();
     for mount in ["a", "b"] {
         let lines: Vec<&str> = log.lines().filter(|line| line.starts_with(mount)).collect();
         let expected: Vec<String> =
-            (1..=1000).map(|n| format!("{mount} {n} some text that makes the line longer")).collect();
+            (1..=each).map(|n| format!("{mount} {n} some text that makes the line longer")).collect();
         assert_eq!(lines, expected, "the lines of {mount}");
     }
-    assert_eq!(log.lines().count(), 2000);
+    assert_eq!(log.lines().count(), 2 * each);
 }

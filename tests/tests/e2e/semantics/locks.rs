@@ -2,7 +2,7 @@
 //! live on when a node dies.
 
 use baton_tests::harness::{
-    Cluster, Mount, Process, baton, eventually, folder, number_from_env, program, sh, sh_within, try_sh,
+    Cluster, Mount, Process, baton, eventually, folder, number_from_env, program, sh, sh_within, sized, try_sh,
 };
 use rustix::process::Signal;
 use std::path::Path;
@@ -47,11 +47,13 @@ fn go_as_written(folders: &[&Path]) {
 
 #[test]
 fn locks_of_all_kinds_do_on_one_mount_and_between_two_what_they_do_on_a_local_file_system() {
-    go_as_written(&[&folder("local")]);
     let cluster = Cluster::start();
     let (a, b) = two(&cluster);
-    go_as_written(&[a.dir()]);
-    go_as_written(&[a.dir(), b.dir()]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| go_as_written(&[&folder("local")]));
+        scope.spawn(|| go_as_written(&[&a.folder("one")]));
+        go_as_written(&[&a.folder("two"), &b.path("two")]);
+    });
     cluster.assert_sound();
 }
 
@@ -59,7 +61,7 @@ fn locks_of_all_kinds_do_on_one_mount_and_between_two_what_they_do_on_a_local_fi
 fn a_counter_under_flock_is_exact_from_two_mounts() {
     let cluster = Cluster::start();
     let (a, b) = two(&cluster);
-    let times = number_from_env("BATON_LOCK_TIMES", 40);
+    let times = number_from_env("BATON_LOCK_TIMES", sized(8, 40));
     let (one, other) = (a.dir().display(), b.dir().display());
     let line = format!(
         "echo 0 > {one}/count
@@ -78,7 +80,7 @@ fn a_database_takes_transactions_from_two_mounts_at_once() {
     }
     let cluster = Cluster::start();
     let (a, b) = two(&cluster);
-    let times = number_from_env("BATON_LOCK_TIMES", 40);
+    let times = number_from_env("BATON_LOCK_TIMES", sized(8, 40));
     let write = |mount: &Mount, who: &str| {
         format!(
             "(cd {}; for i in $(seq {times}); do \

@@ -3,7 +3,7 @@
 //!
 //! `docs/posix.md` says what is skipped and why.
 
-use baton_tests::harness::{Up, folder, is_root, number_from_env, sh, sh_within, try_sh};
+use baton_tests::harness::{Up, folder, is_root, number_from_env, sh, sh_within, sized, try_sh};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -132,7 +132,7 @@ fn pjdfstest_finds_no_fault() {
 
 #[test]
 fn fsx_reads_back_every_byte_it_wrote() {
-    let operations = number_from_env("BATON_FSX_OPS", 3_000);
+    let operations = number_from_env("BATON_FSX_OPS", sized(400, 3_000));
     let program = tool("fsx", "0.3.2");
     let up = Up::start(&folder("data"), 2);
     let here = folder("fsx");

@@ -1,10 +1,10 @@
 //! Programs that people use, on two mounts of one tree, while one node after the other is killed and comes back: no program sees
 //! an error, and each finds on one mount what it did on the other.
 //!
-//! Trees have hundreds of files, and the programs that test file systems (stress-ng, fio) and PostgreSQL work for seconds;
+//! Trees have dozens or hundreds of files, and the programs that test file systems (stress-ng, fio) and PostgreSQL work for seconds;
 //! `BATON_PROGRAMS=20` has all of them do twenty times as much.
 
-use baton_tests::harness::{Shaken, folder, is_root, number_from_env, program, sh_within, skip, try_sh};
+use baton_tests::harness::{Shaken, folder, is_root, number_from_env, program, sh_within, sized, skip, try_sh};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,7 @@ fn patience() -> Duration {
 
 /// Returns the number of files in a [`tree`].
 fn files() -> u64 {
-    500 * times()
+    sized(40, 500) * times()
 }
 
 /// Makes files of 0 to some thousand bytes in folders of 25, off the mount.
@@ -65,7 +65,7 @@ fn git_commits_clones_checks_and_packs_a_tree() {
         PATIENCE,
         &b,
         &format!(
-            "export HOME=$PWD; cd one; [ -z \"$({git} status --porcelain)\" ]; echo more >> d1/e10/f260; {git} commit -qam second"
+            "export HOME=$PWD; cd one; [ -z \"$({git} status --porcelain)\" ]; echo more >> d0/e1/f26; {git} commit -qam second"
         ),
     );
     let found = sh_within(
@@ -86,15 +86,17 @@ fn sqlite_commits_transactions_and_finds_itself_whole() {
     }
     let (a, b, _shaken) = here("sqlite");
     let mut lines = String::from("create table t (n integer primary key, text);\n");
-    for n in 1..=200 {
+    let rows = sized(30, 200);
+    let whole = format!("ok\n{rows}|{}\n", rows / 2);
+    for n in 1..=rows {
         lines += &format!(
             "begin; insert into t values ({n}, hex(randomblob(200))); update t set text = 'x' || text where n = {n} / 2; commit;\n"
         );
     }
     std::fs::write(a.join("lines.sql"), lines).unwrap();
     let check = "sqlite3 db 'pragma integrity_check; select count(*), sum(text like \"x%\") from t'";
-    assert_eq!(sh_within(PATIENCE, &a, &format!("sqlite3 db < lines.sql; {check}")), "ok\n200|100\n");
-    assert_eq!(sh_within(PATIENCE, &b, check), "ok\n200|100\n");
+    assert_eq!(sh_within(PATIENCE, &a, &format!("sqlite3 db < lines.sql; {check}")), whole);
+    assert_eq!(sh_within(PATIENCE, &b, check), whole);
 }
 
 #[test]
@@ -109,7 +111,7 @@ fn rsync_copies_a_tree_and_then_only_what_changed() {
         PATIENCE,
         &b,
         &format!(
-            "echo more >> {tree}/d1/e10/f260; rm {tree}/d0/e0/f3; rsync -a --delete --itemize-changes {tree}/ copy; diff -r {tree} copy"
+            "echo more >> {tree}/d0/e1/f26; rm {tree}/d0/e0/f3; rsync -a --delete --itemize-changes {tree}/ copy; diff -r {tree} copy"
         ),
     );
     let changed: Vec<&str> =
@@ -139,7 +141,7 @@ fn tar_packs_and_unpacks_a_tree() {
 fn an_editor_saves_by_writing_beside_and_renaming_over() {
     let (a, b, _shaken) = here("editor");
     let mut reader = None;
-    for round in 0..40 {
+    for round in 0..sized(15, 40) {
         let (file, beside) = (a.join("text"), a.join(".text.swp"));
         let text = format!("round {round}\n").repeat(1 + round * 50);
         {
@@ -195,12 +197,14 @@ fn stress_ng_finds_no_fault() {
         return;
     }
     let (a, b, _shaken) = here("stress-ng");
-    let seconds = 6 * times();
+    let seconds = sized(2, 6) * times();
     let small = "--chdir-dirs 64 --dentries 100 --dir-dirs 64 --dirdeep-inodes 300 --hdd-bytes 1m --iomix-bytes 1m \
                  --fallocate-bytes 1m --sync-file-bytes 1m";
+    // These make thousands of calls, however short their time is.
+    let long = sized(",link,symlink,filename", "");
     let stress = |on: &Path, temp: &str| {
         let line = format!(
-            "mkdir {temp}; stress-ng --class filesystem --all 1 --exclude {NOT_OURS} {small} --timeout {seconds}s --verify \
+            "mkdir {temp}; stress-ng --class filesystem --all 1 --exclude {NOT_OURS}{long} {small} --timeout {seconds}s --verify \
              --temp-path {temp} 2>&1; rmdir {temp}"
         );
         let said = sh_within(patience(), on, &line);
@@ -223,8 +227,8 @@ fn fio_reads_back_what_it_wrote() {
     }
     let (a, b, _shaken) = here("fio");
     let mut jobs = format!(
-        "[global]\nsize={}m\nbsrange=4k-96k\nrw=randwrite\niodepth=8\nverify=crc32c\nverify_fatal=1\nfallocate=none\n",
-        2 * times()
+        "[global]\nsize={}k\nbsrange=4k-96k\nrw=randwrite\niodepth=8\nverify=crc32c\nverify_fatal=1\nfallocate=none\n",
+        sized(512, 2_048) * times()
     );
     let has_uring = try_sh(&folder("fio"), "fio --name=try --ioengine=io_uring --rw=write --size=4k").is_ok();
     if !has_uring {
@@ -258,12 +262,21 @@ fn postgresql_keeps_what_it_committed() {
     }
     std::fs::write(a.join("tables"), TABLES).unwrap();
     std::fs::write(a.join("move"), MOVE).unwrap();
-    let seconds = 5 * times();
+    let seconds = sized(1, 5) * times();
+    let init = format!("{user} initdb -k -D db -A trust -U test --no-locale");
+    // The small form makes the database off the mount, and leaves out the templates, which are 600 of 1,000 files.
+    let copy = format!(
+        "(cd {0}; chmod 777 .; {init} --no-sync --wal-segsize=1; echo '{NO_TEMPLATES}' | {user} postgres --single -F -D db postgres)
+         (umask 077; {user} cp -r --sparse=never {0}/db db)",
+        folder("postgresql").display()
+    );
+    let init = sized(copy, init);
     let said = run(
         &a,
         &format!(
-            "{user} initdb -k -D db -A trust -U test --no-locale; start; psql -q -f tables
-             (sleep {seconds}; {user} pg_ctl -D db -m immediate stop) &
+            "{init}; start; psql -q -f tables
+             (until psql -Atc 'select count(*) > 4 from moves' | grep -q t; do sleep 0.5; done
+              sleep {seconds}; {user} pg_ctl -D db -m immediate stop) &
              pgbench -n -c 4 -T 1000 -f move 2>&1 || true; wait"
         ),
     );
@@ -278,6 +291,12 @@ fn postgresql_keeps_what_it_committed() {
     // Each client may have committed one more without hearing of it.
     assert!(moved > 0 && kept.is_some_and(|kept| (moved..=moved + 4).contains(&kept)), "{moved} moved, then {found}");
 }
+
+const NO_TEMPLATES: &str = "
+update pg_database set datistemplate = false
+drop database template0
+drop database template1
+";
 
 const TABLES: &str = "
 create table accounts (n integer primary key, balance integer);
@@ -313,7 +332,7 @@ fn npm_installs_packages_and_node_runs_them() {
     for number in 1..=8 {
         let source = a.join(format!("lib{number}/src"));
         std::fs::create_dir_all(&source).unwrap();
-        for file in 1..=20 {
+        for file in sized(19, 1)..=20 {
             std::fs::write(source.join(format!("f{file}.js")), format!("module.exports = {file} * {number};")).unwrap();
         }
         let about = format!(r#"{{"name": "lib{number}", "version": "1.0.{number}", "main": "src/f20.js"}}"#);
