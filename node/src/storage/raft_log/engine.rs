@@ -33,6 +33,8 @@ pub(super) fn config(dir: &Path, file_bytes: u64) -> Result<Config, StorageError
         path: dir.to_owned(),
         why: "the engine takes folder names in UTF-8 only".to_owned(),
     })?;
+    // Tests turn this off for nodes that live for seconds.
+    let prefills = std::env::var_os("BATON_PREFILL").is_none_or(|value| value != "0");
     Ok(Config {
         dir: name.to_owned(),
         recovery_mode: RecoveryMode::TolerateTailCorruption,
@@ -42,10 +44,9 @@ pub(super) fn config(dir: &Path, file_bytes: u64) -> Result<Config, StorageError
         purge_threshold: ReadableSize(PURGE_BYTES / FILE_BYTES * file_bytes),
         enable_log_recycle: true,
         // A zero-filled file syncs 1.7 times faster than one that grows: 196 against 332 us for a batch of 64 commands.
-        // The price is one file's worth of writing at the first start. `BATON_PREFILL=0` saves that for nodes that
-        // live for seconds, as in tests.
-        prefill_for_recycle: std::env::var_os("BATON_PREFILL").is_none_or(|value| value != "0"),
-        prefill_limit: Some(ReadableSize(file_bytes)),
+        // The price is one file's worth of writing at the first start.
+        prefill_for_recycle: prefills,
+        prefill_limit: prefills.then_some(ReadableSize(file_bytes)),
         ..Config::default()
     })
 }

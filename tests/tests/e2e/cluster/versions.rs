@@ -2,7 +2,7 @@
 
 use baton_node::storage::{LogWrite, RaftLog};
 use baton_proto::FORMAT_VERSION;
-use baton_tests::harness::{Cluster, ran_alone, sh};
+use baton_tests::harness::{Cluster, ran_alone, sh, sized};
 use raft::eraftpb::Entry;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -50,6 +50,8 @@ fn a_log_of_a_later_version_is_refused_by_name_and_left_as_it_is() {
     let folder = cluster.data(victim).to_owned();
     let later = u16::try_from(FORMAT_VERSION + 1).unwrap();
     append(&folder, false, [&later.to_be_bytes()[..], b"whatever it means"].concat());
+    // Opening the log here has made a spare file, which has only zeros, and which a node without prefilling does not keep.
+    sh(&folder, sized("rm -f log/*.reserved", ""));
     let before = all_bytes(&folder);
     for _ in 0..2 {
         let mut process = cluster.begin(victim);
