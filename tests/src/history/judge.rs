@@ -91,6 +91,24 @@ pub fn judge_again(folder: &Path) -> Result<Judged, String> {
 
 /// Judges all windows, one after the other.
 pub(super) fn judge(folder: &Path, about: &About) -> Result<Judged, String> {
+    judge_each(folder, about, |calls| judge_window(calls, &about.out_of_touch))
+}
+
+/// Judges as if no mount had been out of touch. Reads that waited for such a mount are left out: they would pass for reads
+/// that got no copy, and excuse every old page.
+pub(super) fn judge_as_if_in_touch(folder: &Path, about: &About) -> Result<Judged, String> {
+    judge_each(folder, about, |mut calls| {
+        for time in &about.out_of_touch {
+            calls.retain(|Call { mount, mapped, record }| {
+                let meets = *mount == time.mount && time.from < record.ended && record.began < time.to;
+                *mapped || !meets || !matches!(record.act, Act::Read { .. })
+            });
+        }
+        judge_window(calls, &[])
+    })
+}
+
+fn judge_each(folder: &Path, about: &About, one: impl Fn(Vec<Call>) -> Result<u64, String>) -> Result<Judged, String> {
     let mut judged = Judged::default();
     for window in windows(folder, about) {
         let mut calls = Vec::new();
@@ -104,8 +122,7 @@ pub(super) fn judge(folder: &Path, about: &About) -> Result<Judged, String> {
         judged.windows += 1;
         judged.calls += calls.len();
         judged.unknown += calls.iter().filter(|call| call.record.is_open()).count();
-        judged.undecided +=
-            judge_window(calls, &about.out_of_touch).map_err(|why| format!("window {window}: {why}"))?;
+        judged.undecided += one(calls).map_err(|why| format!("window {window}: {why}"))?;
     }
     Ok(judged)
 }

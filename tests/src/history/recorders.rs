@@ -1,4 +1,4 @@
-use super::judge::{About, Judged, OutOfTouch, Recording, judge};
+use super::judge::{About, Judged, OutOfTouch, Recording, judge, judge_as_if_in_touch};
 use super::program::last_look;
 use super::{FIXED_PLACES, FIXED_SIZE, WINDOW, now};
 use crate::harness::{Mount, Process, beside_the_test, folder, program};
@@ -113,7 +113,7 @@ impl Recorders {
 
     /// Judges as if no mount had ever been stopped. Old pages that were seen on a stopped mount are wrong then.
     pub fn judge_as_if_none_was_stopped(&self) -> Result<Judged, String> {
-        judge(&self.folder, &About { out_of_touch: Vec::new(), programs: self.about.programs.clone() })
+        judge_as_if_in_touch(&self.folder, &self.about)
     }
 }
 

@@ -5,7 +5,7 @@ use baton_tests::history::{Recorders, wait_until_all_is_kept};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// In about every second try, a program reads a page that another one changed while the mount was stopped.
+/// In nearly every try, a program reads a page that another one changed while the mount was stopped.
 const TRIES: usize = 12;
 
 /// A mount that is stopped cannot tell its kernel that the pages of a mapped file are old (docs/semantics). The judge
