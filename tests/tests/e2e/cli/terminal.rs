@@ -50,9 +50,9 @@ fn begin_mount(cluster: &str, at: &Path) -> Process {
 #[test]
 fn a_mount_that_is_ended_while_it_waits_for_a_node_was_never_there() {
     need_fuse();
-    // This server takes connections, and says nothing.
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
+        // This server takes connections, and says nothing.
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let at = folder("point");
         let mut mount = begin_mount(&silent.local_addr().unwrap().to_string(), &at);
         let _asked = silent.accept().unwrap();

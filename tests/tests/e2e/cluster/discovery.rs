@@ -71,7 +71,9 @@ fn b1_three_machines_become_a_cluster_and_a_fourth_mounts_it_without_an_address(
     assert!(took < READY_WITHIN, "it took {took:?}");
     let mut all: Vec<String> = (0..3).map(|at| format!("{}:7400", net.address(at))).collect();
     all.sort();
-    assert_eq!(found_from(&net, 3), [all]);
+    eventually("all nodes have announced themselves", PATIENCE, || {
+        (found_from(&net, 3) == [all.clone()]).then_some(())
+    });
     assert!(run(&net, 3, &["ls", "/"]).1.contains("greeting"), "commands find it too");
 
     // The same command line starts the same node again.

@@ -187,7 +187,10 @@ fn nobody_leaves_while_another_lacks_what_it_should_keep() {
         std::fs::write(mount.path(&format!("f{file}")), vec![file; 1 << 20]).unwrap();
     }
     wait_for_all_replicas(&cluster);
-    let all = slices(&cluster, leader);
+    let all = cluster.counted("slices");
+    eventually("late replicas are there too", Duration::from_secs(60), || {
+        cluster.ids().into_iter().all(|id| slices(&cluster, id) >= all).then_some(())
+    });
     assert!(all >= 100, "{all} slices");
     // On its new disk there is no room for all of them.
     cluster.kill(lost);

@@ -298,8 +298,12 @@ fn put_to_disks_that_fill_up_says_so_leaves_nothing_half_there_and_goes_on_when_
     disk.fill_up_to(256 + 300);
     let full = try_sh(&here, &(head.clone() + "baton put tree /up"));
     assert_eq!(full.code, Some(1), "{full:?}");
-    // On a slow disk the log says besides that something is waited for.
-    let told: Vec<&str> = full.err.lines().filter(|line| line.starts_with("baton: ")).collect();
+    // On a slow disk the command says besides that something is waited for.
+    let told: Vec<&str> = full
+        .err
+        .lines()
+        .filter(|line| line.starts_with("baton: ") && !line.starts_with("baton: waiting for "))
+        .collect();
     assert!(told.len() == 1 && told[0].contains("disks are full") && told[0].contains("same line again"), "{full:?}");
     sh("baton get /up/tree half; cd half/tree; find . -type f | while read file; do cmp $file ../../tree/$file; done");
     disk.make_room();
