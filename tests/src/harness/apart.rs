@@ -11,6 +11,12 @@ pub fn heavy_turn() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Gives the calling test, and everything that it starts, the processors before other tests. This is for a test that does
+/// little, and holds that to a tight limit. Only root can do so; for other users, the test takes its usual share.
+pub fn go_first() {
+    let _not_root = rustix::process::setpriority_process(Some(rustix::thread::gettid()), -15);
+}
+
 /// Runs the calling test in a process of its own, and returns `true` when the test has passed there. In that process,
 /// this function returns `false` at once.
 ///

@@ -27,7 +27,7 @@ mod shaken;
 mod shell;
 mod small_disk;
 
-pub use apart::{heavy_turn, ran_alone};
+pub use apart::{go_first, heavy_turn, ran_alone};
 pub use api::Api;
 pub use client::{Admin, RawBytes, raw_call};
 pub use cluster::{Cluster, NodeState, free_address};

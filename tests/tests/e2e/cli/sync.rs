@@ -5,7 +5,7 @@ use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::Tree;
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, end_session};
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, Net, Process, baton, catch, eventually, eventually_ok, folder, need_fuse,
+    Cluster, Delay, Dice, Mount, Net, Process, baton, catch, eventually, eventually_ok, folder, go_first, need_fuse,
     number_from_env, operator, sh, sized,
 };
 use rustix::process::Signal;
@@ -124,6 +124,7 @@ fn listed(folder: &Path) -> Vec<String> {
 
 #[test]
 fn d2_a_change_on_either_side_is_on_the_other_within_a_second() {
+    go_first();
     let kept = Kept::new();
     let sync = kept.start(&[]);
     let changes = [
@@ -155,6 +156,7 @@ fn d2_a_change_on_either_side_is_on_the_other_within_a_second() {
 
 #[test]
 fn e1_a_file_that_comes_into_a_watched_folder_is_sent_at_once() {
+    go_first();
     let kept = Kept::new();
     sh(&kept.there, "echo theirs > there");
     let _sync = kept.start(&["--up", "--exclude", "*.tmp"]);

@@ -1,6 +1,6 @@
 //! The change stream: `baton watch` shows what anybody changes anywhere.
 
-use baton_tests::harness::{Cluster, Mount, Process, baton, eventually, folder, need_fuse, sh, sized};
+use baton_tests::harness::{Cluster, Mount, Process, baton, eventually, folder, go_first, need_fuse, sh, sized};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -71,6 +71,7 @@ fn a_watcher_anywhere_sees_every_mount_and_command() {
 
 #[test]
 fn a_change_is_shown_within_milliseconds() {
+    go_first();
     need_fuse();
     let cluster = Cluster::start();
     let mount = cluster.mount();

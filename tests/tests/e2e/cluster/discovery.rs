@@ -1,7 +1,7 @@
 //! Clusters that are formed and found without an address, each on a network of the test's own.
 
 use baton_proto::v1::{NodeStatus, Role};
-use baton_tests::harness::{Admin, Cluster, Mount, Net, Process, eventually, eventually_ok, folder};
+use baton_tests::harness::{Admin, Cluster, Mount, Net, Process, eventually, eventually_ok, folder, go_first};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::path::Path;
@@ -56,6 +56,7 @@ fn wait_for_voters(address: &str, wanted: usize, within: Duration) {
 
 #[test]
 fn b1_three_machines_become_a_cluster_and_a_fourth_mounts_it_without_an_address() {
+    go_first();
     let Some(net) = Net::start(4) else { return };
     net.enter();
     let folders = [(); 3].map(|()| folder("node"));
@@ -97,6 +98,7 @@ fn b1_three_machines_become_a_cluster_and_a_fourth_mounts_it_without_an_address(
 
 #[test]
 fn of_two_clusters_none_is_chosen_for_anybody() {
+    go_first();
     let Some(net) = Net::start(3) else { return };
     net.enter();
     let folders = [(); 3].map(|()| folder("node"));

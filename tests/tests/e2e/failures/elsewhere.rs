@@ -1,7 +1,7 @@
 //! The node that a mount works with is lost. Programs keep what they have open, and the mount soon goes to another node.
 
 use baton_tests::harness::load::{Stops, contents, until_once_within};
-use baton_tests::harness::{Cluster, Mount, eventually, eventually_ok, sized};
+use baton_tests::harness::{Cluster, Mount, eventually, eventually_ok, go_first, sized};
 use rustix::process::Signal;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -124,11 +124,13 @@ fn shortest_gap_within(limit: Duration, signal: Signal) {
 
 #[test]
 fn a_mount_whose_node_is_killed_is_elsewhere_within_a_second() {
+    go_first();
     shortest_gap_within(Duration::from_secs(1), Signal::KILL);
 }
 
 #[test]
 fn a_mount_whose_node_is_frozen_is_elsewhere_within_three_seconds() {
+    go_first();
     shortest_gap_within(Duration::from_secs(3), Signal::STOP);
 }
 
@@ -136,6 +138,7 @@ fn a_mount_whose_node_is_frozen_is_elsewhere_within_three_seconds() {
 /// node that is near.
 #[test]
 fn a_mount_that_loses_its_node_ends_with_one_of_its_region() {
+    go_first();
     let mut cluster = Cluster::start_with_one_far(Duration::from_millis(50));
     cluster.lead_from(&[3]);
     let told = [cluster.address(1).to_owned(), cluster.way(1, 3), cluster.address(2).to_owned()];

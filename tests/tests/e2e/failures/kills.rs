@@ -2,7 +2,7 @@
 //! pause, and every result that they were promised is there.
 
 use baton_tests::harness::load::{assert_kept, data, longest_gap, slower_than, under_load, until_once_within};
-use baton_tests::harness::{Cluster, Mount, eventually, number_from_env, sh, sized};
+use baton_tests::harness::{Cluster, Mount, eventually, go_first, number_from_env, sh, sized};
 use rustix::process::Signal;
 use std::fs::File;
 use std::path::PathBuf;
@@ -87,6 +87,7 @@ enum Loss {
 /// has one). But nobody is to lose seconds unnoticed.
 #[test]
 fn a_leader_that_is_lost_holds_nobody_up_for_long() {
+    go_first();
     let mut cluster = Cluster::start();
     let (a, b) = (cluster.mount(), cluster.mount());
     for (loss, within) in [(Loss::Killed, 3), (Loss::Frozen, 3), (Loss::KilledWithAMount, 10)] {

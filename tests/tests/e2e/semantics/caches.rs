@@ -2,7 +2,9 @@
 //! the other changes the answers.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, Place, baton, folder, number_from_env, ran_alone, sh, sh_within, sized};
+use baton_tests::harness::{
+    Cluster, Mount, Place, baton, folder, go_first, number_from_env, ran_alone, sh, sh_within, sized,
+};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata, OpenOptions};
@@ -419,6 +421,7 @@ fn the_size_is_right_after_an_append_between_those_of_another_mount() {
 /// it and its kernel know nothing old.
 #[test]
 fn a_mount_that_slept_knows_nothing_old() {
+    go_first();
     if ran_alone() {
         return;
     }
@@ -580,6 +583,7 @@ fn without_nodes_a_soft_mount_gives_up_and_a_hard_one_waits() {
 /// `ls -l` looks at each entry after the listing. These looks must not go to a node, whichever node the mount has chosen.
 #[test]
 fn a_listing_with_all_attributes_costs_a_few_messages() {
+    go_first();
     const FILES: usize = 1_000;
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "many");
@@ -624,6 +628,7 @@ fn metrics_are_served_as_prometheus_reads_them() {
 /// Two regions have a tenth of a second between them. Cached answers cost nobody a round trip.
 #[test]
 fn cached_answers_are_near_however_far_the_nodes_are() {
+    go_first();
     let way = Duration::from_millis(50);
     let (cluster, far) = Cluster::start_apart(way);
     let metrics = ["--metrics", "127.0.0.1:0"];
@@ -665,6 +670,7 @@ fn cached_answers_are_near_however_far_the_nodes_are() {
 /// A change costs the one round trip that Raft needs, whoever near the writer has copies.
 #[test]
 fn mounts_of_one_region_share_what_they_know_without_a_round_trip() {
+    go_first();
     let way = Duration::from_millis(50);
     let (mut cluster, far) = Cluster::start_apart(way);
     cluster.lead_from(&[1, 2]);
