@@ -8,6 +8,7 @@ use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, Net, Process, baton, catch, eventually, eventually_ok, folder, go_first, need_fuse,
     number_from_env, operator, sh, sized,
 };
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, FileType, OpenOptions};
@@ -272,20 +273,24 @@ impl Programs {
             5 | 6 => _ = std::fs::create_dir(name),
             7 | 8 if any != name => {
                 println!("{number}: renames {} to {}", any.display(), name.display());
-                self.replaces(&name, || std::fs::rename(&any, &name));
+                self.replaces(&name, |is_there| {
+                    let how = if is_there { RenameFlags::empty() } else { RenameFlags::NOREPLACE };
+                    Ok(renameat_with(CWD, &any, CWD, &name, how)?)
+                });
             }
             9 if any.is_file() => {
                 println!("{number}: removes {}", any.display());
-                self.replaces(&any, || std::fs::remove_file(&any));
+                self.replaces(&any, |is_there| if is_there { std::fs::remove_file(&any) } else { Ok(()) });
             }
             _ => {}
         }
     }
 
-    /// Does something by which the file of this name is gone, if there is one.
-    fn replaces(&mut self, name: &Path, work: impl FnOnce() -> std::io::Result<()>) {
+    /// Does something by which the file of this name is gone, if there is one. If there is none, `work` must
+    /// destroy nothing: `baton sync` may put a file there in the next moment, whose text would count as lost.
+    fn replaces(&mut self, name: &Path, work: impl FnOnce(bool) -> std::io::Result<()>) {
         let old = File::open(name);
-        if let Err(why) = work() {
+        if let Err(why) = work(old.is_ok()) {
             return println!("not done: {why}");
         }
         let Ok(mut old) = old else { return };
