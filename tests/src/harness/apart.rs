@@ -6,15 +6,22 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// Waits until no other test has the turn. A test takes the turn if it loads the disk and the processors as much as it can.
+/// The waits in such a test grow as its share of the processors shrinks, so the turn comes with a threefold share.
 pub fn heavy_turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
+    set_niceness(-5);
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Gives the calling test, and everything that it starts, the processors before other tests. This is for a test that does
-/// little, and holds that to a tight limit. Only root can do so; for other users, the test takes its usual share.
+/// little, and holds that to a tight limit.
 pub fn go_first() {
-    let _not_root = rustix::process::setpriority_process(Some(rustix::thread::gettid()), -15);
+    set_niceness(-15);
+}
+
+/// Sets the niceness of this thread and its later children. Only root can lower it; other users' tests keep their usual share.
+fn set_niceness(to: i32) {
+    let _not_root = rustix::process::setpriority_process(Some(rustix::thread::gettid()), to);
 }
 
 /// Runs the calling test in a process of its own, and returns `true` when the test has passed there. In that process,

@@ -233,6 +233,7 @@ fn a_file_that_is_replaced_is_always_there_and_whole() {
             assert!(seen >= at_least.max(newest), "saw {seen} after {}", at_least.max(newest));
             newest = seen;
             times += 1;
+            thread::sleep(Duration::from_millis(sized(1, 0)));
         }
         times
     };
