@@ -4,6 +4,8 @@ use super::contents::{LogWrite, Span};
 use crate::storage::{Mark, StorageError};
 use raft::eraftpb::Entry;
 use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 
 /// The engine can store many Raft groups, called regions; Baton has one.
@@ -49,6 +51,25 @@ pub(super) fn config(dir: &Path, file_bytes: u64) -> Result<Config, StorageError
         prefill_limit: prefills.then_some(ReadableSize(file_bytes)),
         ..Config::default()
     })
+}
+
+/// The first bytes of every file, and the place of the alignment in its header.
+const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER";
+pub(super) const ALIGNMENT: std::ops::Range<usize> = 61..69;
+
+/// Whether the header of a file names an alignment, which Baton never writes. The header has no checksum, and the engine
+/// would allocate that many bytes, which may end the process.
+pub(super) fn has_a_damaged_header(dir: &Path) -> io::Result<bool> {
+    for file in std::fs::read_dir(dir)? {
+        let (path, mut header) = (file?.path(), Vec::new());
+        if path.extension().is_some_and(|kind| kind == "raftlog" || kind == "rewrite") {
+            File::open(path)?.take(ALIGNMENT.end as u64).read_to_end(&mut header)?;
+        }
+        if header.starts_with(MAGIC) && header.get(ALIGNMENT).is_some_and(|alignment| alignment != [0; 8]) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Encodes `write` as a batch; `next` is the summary of the log after it.

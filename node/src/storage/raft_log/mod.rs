@@ -31,7 +31,9 @@ use super::{Mark, StorageError};
 use crate::unpoisoned::unpoisoned;
 use contents::Span;
 pub use contents::{LogWrite, Recovered};
-use engine::{FILE_BYTES, REGION, config, encode, engine_error, open_error, put_base, put_synced};
+use engine::{
+    FILE_BYTES, REGION, config, encode, engine_error, has_a_damaged_header, open_error, put_base, put_synced,
+};
 use raft_engine::{Command, Engine, LogBatch};
 use recover::{CONTRADICTION, recover_apart};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -54,6 +56,9 @@ impl RaftLog {
         const WHAT: &str = "open the Raft log in";
         std::fs::create_dir_all(dir).map_err(StorageError::io("create the Raft log's folder", dir))?;
         sync_all(dir).map_err(StorageError::io("sync the Raft log in", dir))?;
+        if has_a_damaged_header(dir).map_err(StorageError::io(WHAT, dir))? {
+            return Err(StorageError::damaged(WHAT, dir, "the header of one of its files is broken"));
+        }
         let config = config(dir, file_bytes)?;
         // The engine panics on damage for which it has no check.
         let engine = catch_unwind(AssertUnwindSafe(|| Engine::open(config)))

@@ -360,3 +360,17 @@ fn two_logs_cannot_share_a_folder() {
     let _log = open(dir.path());
     assert!(matches!(RaftLog::open(dir.path()), Err(StorageError::InUse { .. })));
 }
+
+#[test]
+fn a_header_with_a_huge_alignment_is_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || RaftLog::open_with_files_of(dir.path(), 64 << 10);
+    drop(open().unwrap());
+    let path = dir.path().join("0000000000000001.raftlog");
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[engine::ALIGNMENT.start] = 0x65;
+    // The engine uses the alignment when it meets something that is no batch.
+    bytes.extend([0; 100]);
+    std::fs::write(path, bytes).unwrap();
+    assert!(open().is_err_and(|error| error.is_damage()));
+}
