@@ -108,7 +108,15 @@ mod tests {
         let mut things = vec![None; 100];
         assert!(each(things.clone(), work).is_ok());
         things[3] = Some(Errno::EACCES);
-        assert!(matches!(each(things, work), Err(Failure::Told(1))));
+        let (find, told) = (
+            |give: Give<'_, _>| {
+                things.into_iter().for_each(give);
+                Ok(())
+            },
+            AtomicU32::new(0),
+        );
+        assert!(matches!(all(find, work, |_| _ = told.fetch_add(1, Ordering::SeqCst)), Err(Failure::Told(1))));
+        assert_eq!(told.into_inner(), 1);
         assert_eq!(done.swap(0, Ordering::SeqCst), 199);
         let find = |give: Give<'_, Option<Errno>>| {
             give(Some(Errno::ENOSPC));

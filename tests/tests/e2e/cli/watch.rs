@@ -192,7 +192,7 @@ fn a_command_runs_for_each_change() {
     std::fs::write(here.join("song"), "la").unwrap();
     let put = ["put", "song", "/inbox", "--cluster", &cluster.addresses()].map(str::to_owned);
     for word in ["created", "written"] {
-        assert!(baton().args(&put).current_dir(&here).status().unwrap().success());
+        assert!(baton().args(&put).current_dir(&here).output().unwrap().status.success());
         watch.wait_for_line(&format!("{word} file /inbox/song ."), SOON);
         std::fs::write(here.join("song"), "la la").unwrap();
     }
