@@ -204,7 +204,7 @@ impl Engine {
             return false;
         }
         for hidden in self.hands.journal.hidden() {
-            if let Err(why) = self.hands.settle(&hidden) {
+            if let Err(why) = self.hands.settle(&hidden, &mut self.states) {
                 self.report.trouble(&trouble(&hidden.at, &why));
             }
         }

@@ -73,7 +73,11 @@ pub(super) trait Sides {
     }
 
     /// Cleans up after a step that broke off. No step may be under way.
-    fn settle(&self, hidden: &Hidden) -> Result<(), Why> {
+    fn settle(&self, hidden: &Hidden, states: &mut States) -> Result<(), Why> {
+        if self.on(hidden.on).look(&hidden.name)?.map(|now| now.id) != hidden.known.last().map(|old| old.id) {
+            self.memory().forgets(&hidden.name)?;
+            states.last.remove(&hidden.name);
+        }
         self.names(hidden.on).settle(hidden)
     }
 

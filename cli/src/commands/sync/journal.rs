@@ -139,6 +139,10 @@ impl Journal {
 }
 
 impl Memory for Journal {
+    fn forgets(&self, path: &[u8]) -> io::Result<()> {
+        self.note(path, None)
+    }
+
     fn hides(&self, hidden: &Hidden) -> io::Result<()> {
         let mut writing = self.writing();
         writing.hidden.insert((hidden.on, hidden.at.clone()), hidden.clone());

@@ -40,7 +40,7 @@ pub(super) struct Hidden {
     pub(super) at: Below,
     /// The name that the thing had, or was to get.
     pub(super) name: Below,
-    /// The things that may be removed there. Anything else is somebody's change.
+    /// The things that may be removed there, the old one last. Anything else is somebody's change.
     pub(super) known: Vec<Thing>,
 }
 
@@ -59,6 +59,9 @@ impl Hidden {
 pub(super) trait Memory: Sync {
     fn hides(&self, hidden: &Hidden) -> io::Result<()>;
     fn hides_no_more(&self, hidden: &Hidden) -> io::Result<()>;
+    /// Records that a path is not in step any more, because a step has taken its thing away. The next run would
+    /// otherwise take that for somebody's change, and repeat it on the other side, which may have the only copy.
+    fn forgets(&self, path: &[u8]) -> io::Result<()>;
 }
 
 /// The sign that somebody changed a thing since the last look at it, so that another look is needed.
@@ -131,6 +134,7 @@ impl Names<'_> {
             outcome => {
                 outcome?;
                 let Some(now) = self.location.discard(&hidden)? else {
+                    self.memory.forgets(name)?;
                     self.memory.hides_no_more(&hidden)?;
                     return Ok(Ok(()));
                 };
@@ -163,6 +167,7 @@ impl Names<'_> {
             }
         };
         if is_gone {
+            self.memory.forgets(path)?;
             self.memory.hides_no_more(&hidden)?;
             return Ok(Ok(()));
         }

@@ -31,6 +31,20 @@ struct World {
 }
 
 impl World {
+    fn new(seed: u64) -> World {
+        World {
+            seed,
+            clock: 0,
+            ids: 0,
+            sides: Side::BOTH.map(|side| (side, BTreeMap::new())).into(),
+            texts: BTreeMap::new(),
+            written: BTreeSet::new(),
+            log: Vec::new(),
+            lives_for: 0,
+            is_busy: true,
+        }
+    }
+
     fn below(&mut self, n: usize) -> usize {
         self.seed = self.seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.seed >> 33) as usize % n
@@ -252,9 +266,16 @@ impl Location for Folder<'_> {
 struct Remembered {
     last: BTreeMap<Below, Pair>,
     hidden: Mutex<BTreeMap<Below, Hidden>>,
+    /// The paths that were forgotten since `last` was written.
+    forgotten: Mutex<BTreeSet<Below>>,
 }
 
 impl Memory for Remembered {
+    fn forgets(&self, path: &[u8]) -> io::Result<()> {
+        self.forgotten.lock().unwrap().insert(path.to_vec());
+        Ok(())
+    }
+
     fn hides(&self, hidden: &Hidden) -> io::Result<()> {
         self.hidden.lock().unwrap().insert(hidden.at.clone(), hidden.clone());
         Ok(())
@@ -307,9 +328,10 @@ fn sync(world: &Mutex<World>, remembered: &mut Remembered) -> Result<(), Why> {
     let rules = Rules::read("/nowhere".as_ref(), &[]).unwrap();
     let folder = |side| Folder { side, world };
     let mut states = States { last: remembered.last.clone(), ..States::default() };
+    states.last.retain(|path, _| !remembered.forgotten.lock().unwrap().contains(path));
     let left: Vec<Hidden> = remembered.hidden.lock().unwrap().values().cloned().collect();
     let both = Both { here: folder(Side::Here), there: folder(Side::There), remembered };
-    left.iter().try_for_each(|hidden| both.settle(hidden))?;
+    left.iter().try_for_each(|hidden| both.settle(hidden, &mut states))?;
     for pass in 0..200 {
         for side in Side::BOTH {
             // Reports of changes may be late.
@@ -360,6 +382,7 @@ fn sync(world: &Mutex<World>, remembered: &mut Remembered) -> Result<(), Why> {
             // When `baton sync` is killed, the last records may not have been written.
             if world.lock().unwrap().below(3) > 0 {
                 remembered.last = states.last.clone();
+                remembered.forgotten.lock().unwrap().clear();
             }
         }
     }
@@ -372,17 +395,7 @@ fn sync(world: &Mutex<World>, remembered: &mut Remembered) -> Result<(), Why> {
 fn nothing_is_lost_whatever_happens_between_two_moves_and_wherever_it_is_killed() {
     let seeds = std::env::var("BATON_SYNC_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(3_000);
     for seed in 0..seeds {
-        let world = Mutex::new(World {
-            seed,
-            clock: 0,
-            ids: 0,
-            sides: Side::BOTH.map(|side| (side, BTreeMap::new())).into(),
-            texts: BTreeMap::new(),
-            written: BTreeSet::new(),
-            log: Vec::new(),
-            lives_for: 0,
-            is_busy: true,
-        });
+        let world = Mutex::new(World::new(seed));
         let mut remembered = Remembered::default();
         for _ in 0..4 {
             {
@@ -405,6 +418,37 @@ fn nothing_is_lost_whatever_happens_between_two_moves_and_wherever_it_is_killed(
             let lost: Vec<&String> = world.written.difference(&texts).collect();
             let log = world.log.join("\n");
             assert!(lost.is_empty(), "seed {seed}: {lost:?} are lost {side:?}; there are {texts:?}\n{log}");
+        }
+    }
+}
+
+/// A file looks removed or replaced for a moment if its folder was renamed, and the report of that is still to come.
+#[test]
+fn a_step_of_a_killed_run_is_not_taken_for_somebodys_change() {
+    let (on, path) = (Side::There, b"d/a".to_vec());
+    for step in [Step::Remove { on, path: path.clone() }, Step::Copy { on, path: path.clone() }] {
+        for moves in 1..10 {
+            let world = Mutex::new(World { is_busy: false, lives_for: usize::MAX, ..World::new(0) });
+            let (folder, now) = (|side| Folder { side, world: &world }, || world.lock().unwrap());
+            for side in Side::BOTH {
+                folder(side).make_folder(b"d", 0o755).unwrap();
+                now().write(side, &path, "kept".into());
+            }
+            let [here, there] = Side::BOTH.map(|side| now().on(side).clone());
+            let last = here.into_iter().map(|(path, here)| (path.clone(), Pair { here, there: there[&path].clone() }));
+            let mut remembered = Remembered { last: last.collect(), ..Remembered::default() };
+            now().rename(Side::Here, b"d", b"e", RenameHow::NoReplace).unwrap();
+            folder(Side::Here).make_folder(b"d", 0o755).unwrap();
+            now().write(Side::Here, &path, "another".into());
+
+            let states = States { here: now().on(Side::Here).clone(), there, ..States::default() };
+            now().lives_for = moves;
+            let both = Both { here: folder(Side::Here), there: folder(on), remembered: &remembered };
+            let _killed = both.carry_out(&step, &states, false);
+            now().lives_for = usize::MAX;
+            sync(&world, &mut remembered).unwrap();
+            let world = now();
+            assert_eq!(world.texts.values().filter(|text| *text == "kept").count(), 2, "{}", world.log.join("\n"));
         }
     }
 }
