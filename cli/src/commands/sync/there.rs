@@ -5,7 +5,7 @@ use super::here::Here;
 use super::journal::Session;
 use super::late::{HELD_FOR, HELD_MAX};
 use super::location::{Hidden, Location, Outcome, Overtaken, errno, in_folder, staged};
-use super::plan::{Below, Body, Side, Thing, parent};
+use super::plan::{Below, Body, Side, Thing, parent, take_all};
 use super::rules::Rules;
 use crate::cluster::Connected;
 use crate::poison::unpoisoned;
@@ -15,7 +15,7 @@ use baton_core::meta::ops::RenameHow;
 use baton_core::types::{Attr, Errno, Ino, Kind, Name, Stamp};
 use baton_fs_mount::tree::{LeftOpen, OpenFile, Tree, TreePath, Why, part_name};
 use bytes::Bytes;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
 use std::io::Seek;
 use std::os::unix::fs::PermissionsExt;
@@ -29,7 +29,7 @@ pub(super) struct There {
     connected: Connected,
     root: TreePath,
     /// The inodes of folders, by path. If somebody renamed a folder a moment ago, work in it goes on at its new path.
-    folders: RwLock<HashMap<Below, Ino>>,
+    folders: RwLock<BTreeMap<Below, Ino>>,
     /// Files that were replaced or removed a moment ago, with their names. [`late`](super::late) has the same for local
     /// files.
     late: Mutex<Vec<(Instant, Below, LeftOpen)>>,
@@ -388,8 +388,11 @@ impl Location for There {
     fn rename(&self, from: &[u8], to: &[u8], how: RenameHow) -> Result<(), Why> {
         let new = self.location(to)?;
         let outcome = self.in_folder(from, |dir, name| self.tree().rename((dir, name), (new.0, &new.1), how));
-        let is_folder = |path| unpoisoned(self.folders.read()).contains_key(path);
-        if outcome.is_err() || is_folder(from) || is_folder(to) {
+        // Subfolders may be known though their folder is not.
+        for path in [from, to] {
+            take_all(&mut *unpoisoned(self.folders.write()), path);
+        }
+        if outcome.is_err() {
             self.forget_folders();
         }
         outcome
