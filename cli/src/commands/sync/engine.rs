@@ -5,7 +5,7 @@ use super::aside::Authors;
 use super::hands::{Done, Hands, Sides, trouble};
 use super::journal::Session;
 use super::location::{Outcome, errno};
-use super::plan::{Below, Pair, Planner, Side, States, Step, Thing, Way};
+use super::plan::{Below, Pair, Planner, Side, States, Step, Thing, Way, is_below};
 use super::report::Report;
 use super::rules::{self, Rules};
 use crate::commands::files::many;
@@ -416,6 +416,9 @@ impl Engine {
             Ok(Ok(done)) => {
                 self.put_off.remove(step.path());
                 self.report.did(step, &self.states);
+                if let Step::Rename { from, .. } = step {
+                    self.forget_unsettled(from)?;
+                }
                 for path in self.states.follow(step, done) {
                     let pair = self.states.last.get(&path);
                     self.hands.journal.note(&path, pair).map_err(Failure::io("record the state of both folders"))?;
@@ -447,6 +450,16 @@ impl Engine {
                     self.look_again.push((Instant::now() + AGAIN_AFTER, path.clone()));
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Forgets the last state of those paths in a folder at which a step broke off. The step may have happened, and would
+    /// look like somebody's change under the folder's new name.
+    fn forget_unsettled(&mut self, folder: &[u8]) -> Result<(), Failure> {
+        for hidden in self.hands.journal.hidden().iter().filter(|hidden| is_below(&hidden.name, folder)) {
+            self.states.last.remove(&hidden.name);
+            self.hands.journal.note(&hidden.name, None).map_err(Failure::io("record the state of both folders"))?;
         }
         Ok(())
     }
