@@ -1,7 +1,6 @@
 //! Very much at once, or something very large: nobody else waits for it, and nothing grows without a bound.
 
 mod bench_smoke;
-mod flood;
 mod long_steps;
 mod memory;
 mod merging;

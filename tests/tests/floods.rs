@@ -1,4 +1,7 @@
 //! A program that floods is held back, and the others are not.
+//!
+//! These tests are a program of their own, so that no other test runs beside them. Their waits are the times in which
+//! nodes work off bounded queues, and those are six times as long beside nine other tests.
 
 use baton_tests::harness::flood::{Sends, beside, heedless, paced_rounds_during};
 use baton_tests::harness::{Cluster, Mount, heavy_turn, sized};
