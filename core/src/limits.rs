@@ -138,3 +138,29 @@ pub const GUESTS_MAX: usize = 1024;
 /// a file that are tried. Beyond these, the answer is no.
 pub const REACH_DIRECTORIES_MAX: usize = 1024;
 pub const REACH_NAMES_MAX: usize = 256;
+
+/// The time for which a renewal lets a mount use its delegations (microseconds).
+pub const DELEGATION_LEASE_US: u64 = 2_000_000;
+
+/// The most objects that one command delegates or returns, and the most names of a directory that can be delegated.
+/// All their records travel in one reply.
+pub const DELEGATED_AT_ONCE: usize = 1_024;
+
+/// The number of inode numbers that a session reserves at a time: enough for two full journals.
+pub const RESERVED_AT_ONCE: u64 = 8_192;
+
+/// The most objects that a mount keeps delegated, and the most names in them: about 40 MB of its memory.
+pub const DELEGATED_MAX: usize = 32_768;
+pub const DELEGATED_NAMES_MAX: usize = 131_072;
+
+/// The most commands in a mount's journal, and their bytes. An `fsync` and a recall wait for all of them.
+pub const JOURNAL_COMMANDS_MAX: usize = 4_096;
+pub const JOURNAL_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The free space that disks need for mounts to work ahead (bytes). A mount hears of a full disk a second or two late,
+/// and all writes that it has accepted until then must still fit.
+pub const ROOM_TO_WORK_AHEAD: u64 = 2 * 1024 * 1024 * 1024;
+
+/// The longest write that a mount makes ahead, or merges from shorter ones. It travels inside its command if no slice
+/// can be stored for it.
+pub const REPLAYED_WRITE_MAX: usize = 1024 * 1024;

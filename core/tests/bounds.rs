@@ -1,7 +1,10 @@
 //! Runs every operation on objects as large as users make them, and checks that none touches more keys than the bound
 //! allows. A node handles one thing after the other, so a longer operation would delay everybody.
 
-use baton_core::limits::{COPY_MAX, INLINE_WRITE_MAX, LISTING_MAX, OPERATION_KEYS_MAX, READ_MAX, SLICE_MAX};
+use baton_core::limits::{
+    COPY_MAX, DELEGATED_AT_ONCE, INLINE_WRITE_MAX, LISTING_MAX, OPERATION_KEYS_MAX, READ_MAX, REPLAYED_WRITE_MAX,
+    SLICE_MAX,
+};
 use baton_core::meta::locks::{LockKind, LockOwner};
 use baton_core::meta::ops::*;
 use baton_core::meta::{
@@ -9,7 +12,8 @@ use baton_core::meta::{
 };
 use baton_core::session::Session;
 use baton_core::types::{
-    Cookie, Cred, Files, Ino, Kind, Member, Members, Name, NodeId, Owner, Rule, SessionId, SliceId, Stamp, XattrName,
+    Cookie, Cred, Delegations, Files, Ino, Inos, Kind, Member, Members, Name, NodeId, Owner, Rule, SessionId, SliceId,
+    Stamp, XattrName,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -43,9 +47,13 @@ fn xattr(number: usize) -> XattrName {
     XattrName::new(&[b"user.", &[b'!' + (number / 90) as u8, b'!' + (number % 90) as u8][..]].concat()).unwrap()
 }
 
-/// Runs an operation once and checks its number of keys.
+/// Runs an operation once and checks its number of keys. The first file is delegated to the session.
 fn once(store: &mut Memory, step: &(impl Step + Debug)) -> Result<Answer, Stop> {
+    let mut held = Inos::default();
+    held.add(2..3);
+    let delegations = Delegations([(SessionId(1), held.into())].into());
     let mut txn = Txn::new(store, Stamp::new(2, 0));
+    txn.delegations = Some(&delegations);
     txn.session = Some(SessionId(1));
     let answer = step.run(&mut txn, &Cred::ROOT);
     assert!(txn.keys() <= OPERATION_KEYS_MAX, "{step:?} touched {} keys", txn.keys());
@@ -150,7 +158,16 @@ impl World {
         let lock =
             Lock { ino, owner: 1, kind: LockKind::Process, pid: 1, start: 0, end: 9, exclusive: true, ticket: None };
         let rename = |text, new_dir, how| Rename { dir: ROOT, name: name(text), new_dir, new_name: name("0"), how };
+        let longest = Box::new(write(0, WriteData::Inline(vec![1; REPLAYED_WRITE_MAX].into())).into());
+        let mut replay = Replay { op: longest, stamp: Stamp::new(3, 0), made: None, merged: 9, outcome: 0 };
+        replay.outcome = replay.carry_out(&mut Txn::new(&self.store, replay.stamp), &Cred::ROOT).unwrap().1;
+        let many: Vec<Ino> = (dir.0..).take(DELEGATED_AT_ONCE).map(Ino).collect();
         vec![
+            replay.into(),
+            Reserve {}.into(),
+            Delegate { inos: many.clone() }.into(),
+            Return { dirs: many, others: Vec::new() }.into(),
+            Forward { op: Box::new(copy.clone().into()), made: None, held: vec![ino], found: Vec::new() }.into(),
             SetAttr { size: Some(0), ..nothing.clone() }.into(),
             SetAttr { size: Some(SLICES_FROM / 100), ..nothing.clone() }.into(),
             SetAttr { uid: Some(5), ..nothing }.into(),
@@ -251,8 +268,8 @@ fn no_operation_touches_more_keys_than_it_may() {
     for query in &queries {
         once(&mut world.store.clone(), query).unwrap_or_else(|stop| panic!("{query:?}: {stop:?}"));
     }
-    // These need some preparation, and are tested next to their code.
-    let elsewhere = ["Rmdir", "Reap", "Merge", "ReadLink"];
+    // These need some preparation, and are tested next to their code. GetTerms does not run over the state.
+    let elsewhere = ["GetTerms", "Rmdir", "Reap", "Merge", "ReadLink"];
     let here = ops.iter().map(Op::name).chain(queries.iter().map(Query::name));
     let covered: BTreeSet<&str> = here.chain(elsewhere).collect();
     let all: BTreeSet<&str> = Op::NAMES.iter().chain(Query::NAMES).copied().collect();

@@ -5,14 +5,16 @@
 //! (commands, and the notices that the kernel must get before them) are sent under the mutex, all others after it is
 //! released.
 
+mod log;
+
 use crate::clock;
 use crate::fuse::{Caller, Forgetting, Kept, Kernel, OnDone, Root, Who, groups_of, is_signalled};
 use crate::link::{Link, OnParts, OnPlaced};
 use crate::metrics::{Counting, Metrics};
 use crate::poison::unpoisoned;
 use baton_core::mount::{
-    Caching, Call, CallId, Config, Done, Forget, Input, MountMachine, Output, Part, Patience, SliceFault, Slow, Stats,
-    Valid,
+    Caching, Call, CallId, Config, Done, Durable, Forget, Input, MountMachine, Output, Part, Patience, SliceFault,
+    Stats, Valid,
 };
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Errno, Ino, Rights, SessionId};
@@ -59,6 +61,8 @@ pub struct Client {
     leaving: AtomicBool,
     /// Whether the mount is about to end. Every call then fails at once instead of waiting for the cluster.
     gave_up: AtomicBool,
+    /// Whether changes that the mount had made ahead were lost with a session.
+    has_lost: AtomicBool,
     /// Whether the next tick should come sooner than usual.
     hurry: (Mutex<bool>, Condvar),
     counting: Counting,
@@ -86,6 +90,7 @@ impl Client {
             ready: (Mutex::new(false), Condvar::new()),
             leaving: AtomicBool::new(false),
             gave_up: AtomicBool::new(false),
+            has_lost: AtomicBool::new(false),
             hurry: (Mutex::new(false), Condvar::new()),
             counting: Counting::default(),
             groups_unknown: Once::new(),
@@ -107,6 +112,26 @@ impl Client {
     /// Sets the size and the purpose of the cache of names and attributes.
     pub fn set_caching(&self, caching: Caching) {
         self.lock().set_caching(caching);
+    }
+
+    /// Sets which calls wait until changes are on the disks.
+    pub fn set_durable(&self, durable: Durable) {
+        self.lock().set_durable(durable);
+    }
+
+    /// Stops working ahead, sends all changes, and returns all delegations. Returns `false` if that took too long, or
+    /// if changes were ever lost.
+    pub fn settle(&self, patience: Duration) -> bool {
+        let began = Instant::now();
+        self.set_durable(Durable::Op);
+        while !self.lock().is_settled() {
+            if began.elapsed() >= patience {
+                return false;
+            }
+            self.hurry();
+            std::thread::sleep(SHORT_TICK);
+        }
+        !self.has_lost.load(Ordering::SeqCst)
     }
 
     /// Sets the supplementary groups of all callers, for callers on another computer. Call this once, before the first
@@ -260,10 +285,14 @@ impl Client {
                         Output::Tell(ToNode::Ask { keep: false, .. }) => outputs.push(output),
                         Output::Tell(message) => self.tell(message),
                         Output::ForgetAtOnce(ino) => self.forget_at_once(ino),
+                        Output::Fenced { ref unsaved, .. } => {
+                            self.has_lost.fetch_or(!unsaved.is_empty(), Ordering::SeqCst);
+                            outputs.push(output);
+                        }
                         output => outputs.push(output),
                     }
                 }
-                if machine.is_waiting_for_kernel() {
+                if machine.needs_tick_soon() {
                     self.hurry();
                 }
                 if machine.is_ready() && !was_ready {
@@ -383,36 +412,11 @@ impl Client {
                 }
                 inputs.push_back(Input::Groups { call, groups });
             }
-            Output::Slow(Slow { what, about, waits_for, since, gives_up }) => {
-                let (seconds, inode) = (since / 1_000_000, about.map(|ino| ino.0));
-                if gives_up {
-                    tracing::error!(
-                        what,
-                        inode,
-                        seconds,
-                        "gave up waiting for {waits_for}: the program gets ETIMEDOUT"
-                    );
-                } else {
-                    tracing::warn!(what, inode, seconds, "waiting for {waits_for}");
-                }
-            }
-            Output::LocksBroken { ino } => {
-                tracing::error!(
-                    inode = ino.0,
-                    "an operator broke the locks that this mount's programs held on this inode: writing to it fails with \
-                     EIO until all of them have closed it"
-                );
-            }
-            Output::Fenced { .. } if self.leaving.load(Ordering::SeqCst) => {}
-            Output::Fenced { lost, unlocked } => {
-                tracing::error!(
-                    lost,
-                    ?unlocked,
-                    "the cluster ended this mount's session because nothing was heard of it; operations that were under \
-                     way failed with EIO, and locks on these inodes are lost: writing to them fails until they are \
-                     closed; a new session begins"
-                );
-            }
+            Output::Ahead(call) => tracing::trace!(id = call.0, "made ahead of the log"),
+            Output::Slow(slow) => log::slow(slow),
+            Output::LocksBroken { ino } => log::locks_broken(ino),
+            Output::Fenced { unsaved, .. } if unsaved.is_empty() && self.leaving.load(Ordering::SeqCst) => {}
+            Output::Fenced { lost, unlocked, unsaved } => log::fenced(lost, &unlocked, &unsaved),
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::field::{Field, Message, at_least, at_most, messages, need};
 use crate::session::read_question;
 use crate::v1::{self, access_change, principal, rights, to_peer};
 use baton_core::protocol::ToPeer;
-use baton_core::types::{AccessChange, AccessOrder, Invite, Owner, Principal, PublicKey, Rights, Squash};
+use baton_core::types::{AccessChange, AccessOrder, Invite, Owner, Principal, PublicKey, Rights, SessionId, Squash};
 use bytes::Bytes;
 use prost::Message as _;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -108,7 +108,8 @@ impl Field<Option<v1::Principal>> for Principal {
 }
 
 /// Returns the message that passes a principal's question on to the leader.
-pub(crate) fn ask_for(who: Principal, question: v1::Question) -> to_peer::Is {
+pub(crate) fn ask_for(who: Principal, session: Option<SessionId>, question: v1::Question) -> to_peer::Is {
+    let question = v1::Question { session: session.into_wire(), ..question };
     match who.into_wire() {
         None => to_peer::Is::Ask(question),
         who => to_peer::Is::AskFor(to_peer::QuestionOf { who, question: Some(question) }),
@@ -116,8 +117,10 @@ pub(crate) fn ask_for(who: Principal, question: v1::Question) -> to_peer::Is {
 }
 
 pub(crate) fn asked_for(who: Option<v1::Principal>, question: Option<v1::Question>) -> Result<ToPeer, BadMessage> {
-    let (id, cred, query) = read_question(question.ok_or(Why::Missing.at("question"))?)?;
-    Ok(ToPeer::Ask { who: need(who, "who")?, id, cred, query })
+    let question = question.ok_or(Why::Missing.at("question"))?;
+    let session = need(question.session, "session")?;
+    let (id, cred, query) = read_question(question)?;
+    Ok(ToPeer::Ask { who: need(who, "who")?, session, id, cred, query })
 }
 
 impl Message for AccessChange {

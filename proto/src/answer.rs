@@ -91,7 +91,14 @@ impl From<Answer> for v1::Answer {
             Answer::Copied(bytes) => Is::Copied(bytes),
             Answer::Offset(offset) => Is::Offset(offset),
             Answer::UpTo(offset) => Is::UpTo(offset),
-            Answer::Unfinished => Is::Unfinished(v1::Unit {}),
+            Answer::Unfinished => Is::Unfinished(v1::Unfinished { delegated: None }),
+            // An older mount repeats its command until the object was returned.
+            Answer::Delegated(ino) => Is::Unfinished(v1::Unfinished { delegated: Some(ino.0) }),
+            Answer::Records { answer, records } => {
+                Is::Records(Box::new(v1::Records { answer: Some(Box::new((*answer).into())), records }))
+            }
+            Answer::Reserved(first) => Is::Reserved(first.0),
+            Answer::Terms(terms) => Is::Terms(terms.into()),
             Answer::Xattr(value) => Is::Xattr(value),
             Answer::XattrNames(names) => Is::XattrNames(names),
             Answer::StatFs(stat) => Is::StatFs(stat.into()),
@@ -129,7 +136,14 @@ impl TryFrom<v1::Answer> for Answer {
             Is::Copied(bytes) => Answer::Copied(bytes),
             Is::Offset(offset) => Answer::Offset(offset),
             Is::UpTo(offset) => Answer::UpTo(offset),
-            Is::Unfinished(_) => Answer::Unfinished,
+            Is::Unfinished(v1::Unfinished { delegated: None }) => Answer::Unfinished,
+            Is::Unfinished(v1::Unfinished { delegated: Some(ino) }) => Answer::Delegated(need(ino, "delegated")?),
+            Is::Records(with) => Answer::Records {
+                answer: Box::new(need(with.answer.map(|answer| *answer), "records.answer")?),
+                records: with.records,
+            },
+            Is::Reserved(first) => Answer::Reserved(need(first, "reserved")?),
+            Is::Terms(terms) => Answer::Terms(need(Some(terms), "terms")?),
             Is::Xattr(value) => {
                 at_most(value.len(), XATTR_VALUE_MAX, "xattr")?;
                 Answer::Xattr(value)

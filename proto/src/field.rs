@@ -96,12 +96,14 @@ macro_rules! messages {
     )*};
 }
 
-/// Converts enums whose variants have the same names on both sides and hold one message each.
+/// Converts enums whose variants have the same names on both sides and hold one message each. The variants after a
+/// semicolon are boxed on the wire.
 macro_rules! choices {
-    ($($ours:ident = $wire:ident { $($variant:ident),* $(,)? })*) => {$(
+    ($($ours:ident = $wire:ident { $($variant:ident),* $(,)? $(; $($boxed:ident),*)? })*) => {$(
         impl From<$ours> for $wire {
             fn from(ours: $ours) -> $wire {
-                match ours { $($ours::$variant(one) => $wire::$variant(one.into()),)* }
+                match ours { $($ours::$variant(one) => $wire::$variant(one.into()),)*
+                    $($($ours::$boxed(one) => $wire::$boxed(Box::new(one.into())),)*)? }
             }
         }
         impl TryFrom<$wire> for $ours {
@@ -109,6 +111,7 @@ macro_rules! choices {
             fn try_from(wire: $wire) -> Result<$ours, $crate::bad::BadMessage> {
                 Ok(match wire {
                     $($wire::$variant(one) => $ours::$variant($crate::field::need(Some(one), stringify!($variant))?),)*
+                    $($($wire::$boxed(one) => $ours::$boxed($crate::field::need(Some(*one), stringify!($boxed))?),)*)?
                 })
             }
         }

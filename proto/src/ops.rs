@@ -17,10 +17,11 @@ choices! {
         SetAttr, Create, Mknod, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, Write, Fallocate, CopyRange, SetXattr,
         RemoveXattr, Reap, Settle, PlaceSlice, Merge, Lock, Unlock, CancelLock, ForgetBroken, BreakLocks, CreateWhole,
         PlaceFiles,
+        Reserve, Delegate, Return; Replay, Forward
     }
     Query = WireQuery {
         Lookup, GetAttr, ReadLink, ReadDir, Open, ReadLayout, Seek, GetXattr, ListXattr, GetStatFs, GetLock,
-        AwaitsLock, ListRules,
+        AwaitsLock, ListRules, GetTerms,
     }
 }
 
@@ -80,7 +81,7 @@ messages! {
 
 /// Whether only the cluster itself may create this operation. Such operations are refused when they arrive.
 pub(crate) fn is_clusters_own(op: &Op) -> bool {
-    matches!(op, Op::Reap(_) | Op::Settle(_) | Op::PlaceSlice(_) | Op::Merge(_) | Op::BreakLocks(_))
+    matches!(op.plain(), Op::Reap(_) | Op::Settle(_) | Op::PlaceSlice(_) | Op::Merge(_) | Op::BreakLocks(_))
 }
 
 pub(crate) fn is_target(target: &[u8], field: &str) -> Result<(), BadMessage> {

@@ -255,7 +255,10 @@ impl From<ToPeer> for v1::ToPeer {
                 Is::Claimed(to_peer::Claimed { session: session.into_wire(), applied })
             }
             ToPeer::EndSession(session) => Is::EndSession(session.into_wire()),
-            ToPeer::Ask { who, id, cred, query } => ask_for(who, wire_question(id, cred, query)),
+            ToPeer::Ask { who, session, id, cred, query } => ask_for(who, session, wire_question(id, cred, query)),
+            ToPeer::Reclaim { session, inos } => {
+                Is::Reclaim(v1::Reclaim { session: session.0, inos: inos.into_wire() })
+            }
             ToPeer::Answer { id, reply } => Is::Answer(to_peer::Answered { id, reply: reply.into_wire() }),
             ToPeer::Replies(replies) => {
                 let numbered = |(session, number, reply): (SessionId, u64, _)| to_peer::Numbered {
@@ -351,6 +354,7 @@ impl TryFrom<v1::ToPeer> for ToPeer {
                 ToPeer::Claimed { session: need(session, "claimed.session")?, applied }
             }
             Is::EndSession(session) => ToPeer::EndSession(need(session, "end_session")?),
+            Is::Reclaim(of) => ToPeer::Reclaim { session: need(of.session, "session")?, inos: need(of.inos, "inos")? },
             Is::Ask(question) => asked_for(None, Some(question))?,
             Is::AskFor(asked) => asked_for(asked.who, asked.question)?,
             Is::Answer(answered) => ToPeer::Answer { id: answered.id, reply: need(answered.reply, "answer.reply")? },

@@ -60,7 +60,8 @@ pub fn in_messages(commands: Vec<Command>) -> Vec<Vec<Command>> {
 fn room_for(command: &Command) -> usize {
     const VARINT64_MAX: usize = 10;
     let slice = |slice: &SliceRef| slice.nodes.len() * VARINT64_MAX;
-    let op = match &command.op {
+    let op = match command.op.plain() {
+        op @ (Op::Delegate(_) | Op::Return(_)) => op.weight(),
         Op::Write(write) => match &write.data {
             WriteData::Inline(bytes) => bytes.len(),
             WriteData::Slice(of) => slice(of),
@@ -71,11 +72,12 @@ fn room_for(command: &Command) -> usize {
         Op::Merge(merge) => slice(&merge.slice),
         _ => 0,
     };
-    1024 + op + command.cred.weight()
+    let inos = if let Op::Forward(op) = &command.op { op.held.len() + op.found.len() } else { 0 };
+    1024 + op + inos * VARINT64_MAX + command.cred.weight()
 }
 
 pub(crate) fn wire_question(id: u64, cred: Cred, query: Query) -> v1::Question {
-    v1::Question { id, cred: cred.into_wire(), query: query.into_wire() }
+    v1::Question { id, cred: cred.into_wire(), query: query.into_wire(), session: None }
 }
 
 pub(crate) fn read_question(wire: v1::Question) -> Result<(u64, Cred, Query), BadMessage> {
@@ -185,8 +187,11 @@ impl From<ToMount> for v1::ToMount {
             ToMount::Answer { id, reply, facts } => {
                 Is::Answer(to_mount::Answered { id, reply: reply.into_wire(), facts: facts.into_wire() })
             }
-            ToMount::Lease { sent, lasts, date } => Is::Lease(to_mount::Lease { sent, lasts, date: date.into_wire() }),
+            ToMount::Lease { sent, lasts, date, delegates } => {
+                Is::Lease(to_mount::Lease { sent, lasts, date: date.into_wire(), delegates })
+            }
             ToMount::Recall(objects) => Is::Recall(wire_objects(objects)),
+            ToMount::Reclaim(inos) => Is::Reclaim(v1::Reclaim { session: 0, inos: inos.into_wire() }),
             ToMount::Again => Is::Again(v1::Unit {}),
             ToMount::WhoHolds { round, inos } => Is::WhoHolds(wire_who_holds(round, inos)),
             ToMount::WhoUses { question, ino } => Is::WhoUses(to_mount::WhoUses { question, ino: ino.into_wire() }),
@@ -225,9 +230,10 @@ impl TryFrom<v1::ToMount> for ToMount {
             Is::Lease(lease) => {
                 // Nodes of an older build send no date.
                 let date = if lease.date.is_some() { need(lease.date, "lease.date")? } else { Stamp::default() };
-                ToMount::Lease { sent: lease.sent, lasts: lease.lasts, date }
+                ToMount::Lease { sent: lease.sent, lasts: lease.lasts, date, delegates: lease.delegates }
             }
             Is::Recall(objects) => ToMount::Recall(read_objects(objects)?),
+            Is::Reclaim(reclaim) => ToMount::Reclaim(need(reclaim.inos, "reclaim")?),
             Is::Again(_) => ToMount::Again,
             Is::WhoUses(who) => ToMount::WhoUses { question: who.question, ino: need(who.ino, "who_uses.ino")? },
             Is::LockCame(ticket) => ToMount::LockCame { ticket },

@@ -31,6 +31,9 @@ struct Args {
     /// Invite mounts and remove them all the time
     #[arg(long)]
     guests: bool,
+    /// Let mounts work ahead
+    #[arg(long)]
+    ahead: bool,
     /// Threads; every seed is run by one.
     #[arg(long, default_value_t = 1)]
     jobs: u64,
@@ -51,13 +54,14 @@ fn main() -> ExitCode {
     };
     let planted = match args.planted.as_deref().map(Planted::by_name) {
         Some(None) => {
-            let names: Vec<&str> = Planted::ALL.iter().map(|p| p.name()).collect();
+            let names: Vec<&str> = Planted::ALL.iter().chain(&Planted::AHEAD).map(|p| p.name()).collect();
             return refuse(&format!("--planted is one of {}", names.join(", ")));
         }
         other => other.flatten(),
     };
     let (first, seeds) = args.seed.map_or((args.start, args.seeds), |seed| (seed, 1));
     let plan = |seed| Plan { planted, guests: args.guests, trace: args.trace, ..Plan::new(seed, size) };
+    let plan = |seed| if args.ahead { plan(seed).working_ahead() } else { plan(seed) };
     std::panic::set_hook(Box::new(|_| {})); // a panic is reported as the seed's failure
     let began = Instant::now();
     let next = AtomicU64::new(first);
@@ -110,7 +114,8 @@ fn report_failure(verdict: &Verdict, args: &Args) {
     println!("seed {} FAILS: {}", verdict.seed, failure.what);
     let planted = args.planted.as_ref().map(|p| format!(" --planted {p}")).unwrap_or_default();
     let guests = if args.guests { " --guests" } else { "" };
-    println!("replay: cargo sim --seed {} --size {}{planted}{guests} --trace\n", verdict.seed, args.size);
+    let ahead = if args.ahead { " --ahead" } else { "" };
+    println!("replay: cargo sim --seed {} --size {}{planted}{guests}{ahead} --trace\n", verdict.seed, args.size);
 }
 
 fn table(stats: &Stats, ran: u64, failed: u64, seconds: f64) {

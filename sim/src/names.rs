@@ -5,7 +5,7 @@ use baton_core::types::Name;
 
 /// The number of names for ordinary files and folders, which are numbered from 0.
 pub(crate) const NAMES: usize = 6;
-/// The name of the file that is only appended to.
+/// The name of the file that is only appended to. The names after it are the home directories of the mounts.
 pub(crate) const LOG: NameId = 100;
 
 pub(crate) fn name_of(id: NameId) -> Name {
@@ -15,7 +15,7 @@ pub(crate) fn name_of(id: NameId) -> Name {
 
 pub(crate) fn name_id(name: &Name) -> NameId {
     match name.as_bytes() {
-        [b'n', digit] => digit - b'0',
+        [b'n', digits @ ..] => digits.iter().fold(0, |id, digit| 10 * id + (digit - b'0')),
         _ => LOG,
     }
 }

@@ -34,6 +34,10 @@ pub struct Plan {
     pub disk: u64,
     /// Mounts are invited and removed all the time.
     pub guests: bool,
+    /// Mounts work ahead, on a cluster whose version and disks allow it.
+    pub ahead: bool,
+    /// If they do, one act in this many leaves the home directory of its mount.
+    pub roams: u64,
     pub planted: Option<Planted>,
     pub trace: bool,
 }
@@ -56,8 +60,15 @@ impl Plan {
             disk: [300_000, 2_000_000, ROOMY][draw(8, 3) as usize],
             quiet_us: [200_000, 1_000_000, 5_000_000][draw(9, 3) as usize],
             guests: false,
+            ahead: false,
+            roams: [5, 25, 100][draw(11, 3) as usize],
             planted: None,
             trace: false,
         }
+    }
+
+    /// Returns this plan with mounts that work ahead.
+    pub fn working_ahead(self) -> Plan {
+        Plan { ahead: true, think_us: 10_000 + self.think_us / 4, disk: ROOMY, ..self }
     }
 }

@@ -55,6 +55,24 @@ pub enum Planted {
     MergedDropped,
     /// A node takes a guest for an operator. This needs a plan with guests.
     GuestUnnamed,
+    /// A mount returns an object before it has sent its last change.
+    ReturnOvertakes,
+    /// Questions are answered beside the machine, without a look at the delegations.
+    ReaderIgnoresHolder,
+    /// A leader after the first one answers as if nothing was delegated.
+    LeaderForgetsHolders,
+    /// An `fsync` does not wait for the journal.
+    SyncDoesNotWait,
+    /// A mount works ahead long after its lease has ended.
+    LongDelegationLease,
+    /// An object is delegated although other mounts keep their copies.
+    DelegatedDespiteCopies,
+    /// A mount goes on with its records for a while after its session has ended.
+    FencedKeepsRecords,
+    /// A mount uses inode numbers that another session has reserved.
+    NumbersUsedTwice,
+    /// A change of a name gets into the log before an earlier write.
+    NameOvertakesBytes,
 }
 
 impl Planted {
@@ -86,6 +104,19 @@ impl Planted {
         Planted::GuestUnnamed,
     ];
 
+    /// The mistakes that need a plan with mounts that work ahead.
+    pub const AHEAD: [Planted; 9] = [
+        Planted::ReturnOvertakes,
+        Planted::ReaderIgnoresHolder,
+        Planted::LeaderForgetsHolders,
+        Planted::SyncDoesNotWait,
+        Planted::LongDelegationLease,
+        Planted::DelegatedDespiteCopies,
+        Planted::FencedKeepsRecords,
+        Planted::NumbersUsedTwice,
+        Planted::NameOvertakesBytes,
+    ];
+
     pub fn name(self) -> &'static str {
         match self {
             Planted::EarlyPersisted => "early-persisted",
@@ -113,10 +144,19 @@ impl Planted {
             Planted::MergedUnseen => "merged-unseen",
             Planted::MergedDropped => "merged-dropped",
             Planted::GuestUnnamed => "guest-unnamed",
+            Planted::ReturnOvertakes => "return-overtakes",
+            Planted::ReaderIgnoresHolder => "reader-ignores-holder",
+            Planted::LeaderForgetsHolders => "leader-forgets-holders",
+            Planted::SyncDoesNotWait => "sync-does-not-wait",
+            Planted::LongDelegationLease => "long-delegation-lease",
+            Planted::DelegatedDespiteCopies => "delegated-despite-copies",
+            Planted::FencedKeepsRecords => "fenced-keeps-records",
+            Planted::NumbersUsedTwice => "numbers-used-twice",
+            Planted::NameOvertakesBytes => "name-overtakes-bytes",
         }
     }
 
     pub fn by_name(name: &str) -> Option<Planted> {
-        Planted::ALL.into_iter().find(|p| p.name() == name)
+        Planted::ALL.into_iter().chain(Planted::AHEAD).find(|p| p.name() == name)
     }
 }

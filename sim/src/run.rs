@@ -6,6 +6,7 @@ use crate::nodes::Unsettled;
 use crate::plan::Plan;
 use crate::stats::Stats;
 use crate::world::World;
+use baton_core::limits::DELEGATION_LEASE_US;
 
 /// The time in which everything must finish after all faults are healed.
 const CALM_US: u64 = 120_000_000;
@@ -48,6 +49,12 @@ fn run_world(plan: Plan) -> Verdict {
     }
     let World { mut scene, nodes, .. } = world;
     if scene.failure.is_none() {
+        match scene.evidence.journals.take_out_losses(&mut scene.evidence.history) {
+            Ok(lost) => *scene.stats.faults.entry("change lost with a session").or_default() += lost,
+            Err(why) => scene.fail(why),
+        }
+    }
+    if scene.failure.is_none() {
         match check::history(&scene.evidence.history) {
             Ok(undecided) => scene.stats.undecided = undecided,
             Err(why) => scene.fail(why),
@@ -70,6 +77,10 @@ fn calm(world: &mut World) {
     if !world.is_idle() {
         let waiting = world.who_waits();
         return world.scene.fail(format!("some calls never end in the calm: {waiting}"));
+    }
+    // A mount may show its own lost changes until its lease is over.
+    if world.scene.plan.ahead {
+        world.run_until(world.scene.now + 3 * DELEGATION_LEASE_US, |_| false);
     }
     if !world.mounts.iter().any(|mount| mount.is_running()) {
         world.mounts[0].start(&mut world.scene);

@@ -63,6 +63,27 @@ fn no_change_by_a_removed_guest_lands_after_its_removal() {
 }
 
 #[test]
+fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
+    let mut total = Stats::default();
+    for seed in 1..=20 {
+        let verdict = run(Plan { guests: seed > 16, ..Plan::new(seed, Size::Small).working_ahead() });
+        total.add(&verdict.stats);
+        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
+    }
+    for kind in ["change made ahead", "delegations recalled", "change lost with a session"] {
+        assert!(total.faults[kind] > 0, "no {kind} in the sample: {:?}", total.faults);
+    }
+}
+
+#[test]
+fn each_mistake_in_working_ahead_is_seen() {
+    for planted in Planted::AHEAD {
+        let plan = |seed| Plan { planted: Some(planted), ..Plan::new(seed, Size::Small).working_ahead() };
+        assert!((1..=1_000).any(|seed| run(plan(seed)).failure.is_some()), "{} was not seen", planted.name());
+    }
+}
+
+#[test]
 fn a_large_seed_passes() {
     let verdict = run(Plan::new(3, Size::Large));
     assert!(verdict.failure.is_none(), "{:?}", verdict.failure);

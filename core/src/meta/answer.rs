@@ -1,7 +1,7 @@
 //! The answers of operations.
 
 use super::locks::{FileLock, InTheWay};
-use crate::types::{Attr, Cookie, Ino, Kind, Name, NodeId, Rules, SliceId, Version};
+use crate::types::{Attr, Cookie, Ino, Kind, Name, NodeId, Rules, SliceId, Stamp, Version};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -43,6 +43,29 @@ pub enum Answer {
     /// The request still waits for this lock.
     WaitsFor(InTheWay),
     Rules(Rules),
+    /// Nothing was done, because this object is delegated. The caller asks about the object, which waits for its
+    /// return, and then repeats the command.
+    Delegated(Ino),
+    /// An answer, and the encoded records of delegated objects that the caller keeps from now on.
+    Records {
+        answer: Box<Answer>,
+        records: Bytes,
+    },
+    /// The first one of the reserved inode numbers.
+    Reserved(Ino),
+    Terms(Terms),
+}
+
+/// The terms on which a mount may work ahead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// The time for which the mount may use its delegations, in microseconds from its question. It is 0 if the mount
+    /// lacks the rights, or if the disks are short of room.
+    pub lasts: u64,
+    /// The cluster's date.
+    pub date: Stamp,
+    /// Whether rules say where files lie. A node must then know a file before it places the file's slices.
+    pub has_rules: bool,
 }
 
 /// An entry of a listing. The caller adds `.` and `..` itself.

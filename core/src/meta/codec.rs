@@ -67,6 +67,7 @@ pub fn encode_key(key: &Key) -> Vec<u8> {
         Key::Rules => vec![18],
         Key::Access => vec![19],
         Key::OlderName(ino, dir, place) => numbers(20, &[ino.0, dir.0, place.0], &[]),
+        Key::Delegated(id) => numbers(21, &[id.0], &[]),
     }
 }
 
@@ -104,6 +105,7 @@ pub fn decode_key(bytes: &[u8]) -> Result<Key, CodecError> {
         18 => Key::Rules,
         19 => Key::Access,
         20 => Key::OlderName(Ino(number(&mut rest)?), Ino(number(&mut rest)?), Cookie(number(&mut rest)?)),
+        21 => Key::Delegated(SessionId(number(&mut rest)?)),
         unknown => return Err(CodecError::UnknownKey(unknown)),
     };
     if rest.is_empty() { Ok(key) } else { Err(CodecError::KeyLength) }
@@ -145,7 +147,7 @@ mod tests {
     }
 
     fn key() -> impl Strategy<Value = Key> {
-        (0..19u8, number(), number(), name()).prop_map(|(kind, a, b, name)| match kind {
+        (0..20u8, number(), number(), name()).prop_map(|(kind, a, b, name)| match kind {
             0 => Key::Volume,
             1 => Key::Inode(Ino(a)),
             2 => Key::Entry(Ino(a), Name::new(&name).unwrap()),
@@ -164,6 +166,7 @@ mod tests {
             15 => Key::LocksBroken(SessionId(a), Ino(b)),
             16 => Key::Members,
             17 => Key::Version,
+            18 => Key::Delegated(SessionId(a)),
             _ => Key::Rules,
         })
     }

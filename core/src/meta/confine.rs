@@ -30,7 +30,7 @@ impl<S: Store + ?Sized> Txn<'_, S> {
             }
             Query::Open(open) if open.write && rights.read_only => return Err(Errno::EROFS.into()),
             Query::ListRules(ListRules { only: None }) if !rights.reads_all() => return Err(Errno::EACCES.into()),
-            Query::GetStatFs(_) => return Ok(()),
+            Query::GetStatFs(_) | Query::GetTerms(_) => return Ok(()),
             Query::ListRules(op) => (op.only.unwrap_or(Ino::ROOT), REACH),
             Query::Lookup(op) => (op.dir, REACH),
             Query::GetAttr(op) => (op.ino, REACH),
@@ -51,14 +51,19 @@ impl<S: Store + ?Sized> Txn<'_, S> {
     pub fn may_do(&self, rights: &Rights, op: &Op) -> Run<()> {
         let may_use = |ino, want| self.may_use(rights, ino, want);
         match op {
-            // A session can always give up its own locks.
-            Op::Unlock(_) | Op::CancelLock(_) | Op::ForgetBroken(_) => {}
+            // A session can always give up its own locks and delegations.
+            Op::Return(_) | Op::Unlock(_) | Op::CancelLock(_) | Op::ForgetBroken(_) => {}
             Op::Lock(op) if !op.exclusive => may_use(op.ino, READ)?,
             _ if rights.read_only => return Err(Errno::EROFS.into()),
             Op::Lock(op) => match may_use(op.ino, READ) {
                 Err(Stop::Errno(_)) => may_use(op.ino, WRITE)?,
                 read => read?,
             },
+            Op::Reserve(_) | Op::Delegate(_) | Op::Replay(_) | Op::Forward(_) if !rights.may_work_ahead() => {
+                return Err(Errno::EPERM.into());
+            }
+            Op::Reserve(_) | Op::Delegate(_) => {}
+            Op::Replay(_) | Op::Forward(_) => self.may_do(rights, op.plain())?,
             Op::SetAttr(op) => may_use(op.ino, if op.size.is_some() { WRITE } else { REACH })?,
             Op::Write(op) => may_use(op.ino, WRITE)?,
             Op::Fallocate(op) => may_use(op.ino, WRITE)?,

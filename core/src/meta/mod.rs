@@ -28,6 +28,7 @@ pub mod check;
 mod codec;
 mod confine;
 mod content;
+pub mod delegation;
 mod digest;
 mod gather;
 pub mod locks;
@@ -48,8 +49,9 @@ mod xattr;
 #[cfg(test)]
 pub(crate) mod testing;
 
-pub use answer::{Answer, DirEntry, Layout, Piece, PieceSource, StatFs};
+pub use answer::{Answer, DirEntry, Layout, Piece, PieceSource, StatFs, Terms};
 pub use codec::{CodecError, decode_key, decode_value, encode_key, encode_value};
+pub(crate) use content::is_crowded;
 pub use gather::{FilePosition, Gather, Gathered, Run as InlineRun, RunSizes};
 pub(crate) use older_names::index_older_names;
 pub use op::{Op, Query, Step};

@@ -45,8 +45,8 @@ impl<S: Store + ?Sized> Txn<'_, S> {
     pub(super) fn new_object(&mut self, dir: (Ino, &Inode), cred: &Cred, kind: Kind, mode: u16) -> Run<(Ino, Inode)> {
         let (gid, mode) = access::inherit(dir.1, cred, kind, mode & MODE_BITS)?;
         let mut volume = self.volume()?;
-        let ino = volume.next_ino;
-        volume.next_ino = Ino(ino.0 + 1);
+        let ino = self.reserved.take().unwrap_or(volume.next_ino);
+        volume.next_ino = volume.next_ino.max(Ino(ino.0 + 1));
         volume.inodes += 1;
         self.put(Key::Volume, Value::Volume(volume));
         let is_dir = kind == Kind::Directory;

@@ -3,7 +3,7 @@
 use super::ops::*;
 use super::{Answer, Run, Store, Txn};
 use crate::limits::{COPY_MAX, INLINE_WRITE_MAX};
-use crate::types::Cred;
+use crate::types::{Cred, Ino};
 use serde::{Deserialize, Serialize};
 
 /// An operation that runs over any store.
@@ -45,6 +45,7 @@ operations! {
         SetAttr, Create, Mknod, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, Write, Fallocate, CopyRange, SetXattr,
         RemoveXattr, Reap, Settle, PlaceSlice, Merge, Lock, Unlock, CancelLock, ForgetBroken, BreakLocks, CreateWhole,
         PlaceFiles,
+        Reserve, Delegate, Replay, Forward, Return,
     }
 }
 
@@ -52,15 +53,39 @@ operations! {
     /// An operation that only reads.
     Query {
         Lookup, GetAttr, ReadLink, ReadDir, Open, ReadLayout, Seek, GetXattr, ListXattr, GetStatFs, GetLock,
-        AwaitsLock, ListRules,
+        AwaitsLock, ListRules, GetTerms,
     }
 }
 
 impl Op {
+    /// Returns the operation that a program asked for, without the wrapper of a delegation.
+    pub fn plain(&self) -> &Op {
+        match self {
+            Op::Replay(Replay { op, .. }) | Op::Forward(Forward { op, .. }) => op,
+            op => op,
+        }
+    }
+
+    pub fn is_about_delegations(&self) -> bool {
+        matches!(self, Op::Reserve(_) | Op::Delegate(_) | Op::Replay(_) | Op::Forward(_) | Op::Return(_))
+    }
+
+    /// Returns the file whose bytes the operation changes, if it names the file by its number.
+    pub fn changes_bytes_of(&self) -> Option<Ino> {
+        match self {
+            Op::Write(Write { ino, .. }) | Op::Fallocate(Fallocate { ino, .. }) => Some(*ino),
+            Op::CopyRange(copy) => Some(copy.to),
+            Op::SetAttr(set) => set.size.and(Some(set.ino)),
+            _ => None,
+        }
+    }
+
     /// Returns the approximate cost of applying the operation, in bytes: the data that it carries or copies. An
     /// operation that may free very many extents counts as much as the largest inline write.
     pub fn weight(&self) -> usize {
-        let bytes = match self {
+        let bytes = match self.plain() {
+            Op::Delegate(take) => 64 * take.inos.len(),
+            Op::Return(back) => 16 * (back.dirs.len() + back.others.len()),
             Op::Write(write) => match &write.data {
                 WriteData::Inline(bytes) => bytes.len(),
                 WriteData::Slice(_) => INLINE_WRITE_MAX,
@@ -81,7 +106,7 @@ impl Op {
     /// renaming, deleting and changing attributes stay possible.
     pub fn grows(&self) -> bool {
         matches!(
-            self,
+            self.plain(),
             Op::Create(_)
                 | Op::CreateWhole(_)
                 | Op::Mknod(_)

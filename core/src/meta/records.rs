@@ -53,6 +53,7 @@ impl Query {
             Query::Open(op) => Some(Object::Whole(op.ino)),
             Query::GetXattr(op) => Some(Object::Whole(op.ino)),
             Query::Lookup(_) | Query::ReadLayout(_) | Query::Seek(_) | Query::ListXattr(_) => None,
+            Query::GetTerms(_) => None,
             Query::GetStatFs(_) | Query::GetLock(_) | Query::AwaitsLock(_) | Query::ListRules(_) => None,
         }
     }

@@ -21,6 +21,7 @@ impl Op {
             Op::Unlink(op) => vec![(op.dir, &op.name)],
             Op::Rmdir(op) => vec![(op.dir, &op.name)],
             Op::Rename(op) => vec![(op.dir, &op.name), (op.new_dir, &op.new_name)],
+            Op::Forward(forward) => forward.op.names(),
             _ => Vec::new(),
         }
     }
@@ -36,7 +37,17 @@ impl Op {
                 touched.push(Object::Whole(entry.ino));
             }
         }
-        match self {
+        if let Op::Forward(forward) = self {
+            touched.extend(forward.found.iter().copied().map(Object::Whole));
+        }
+        match if let Op::Forward(forward) = self { &forward.op } else { self } {
+            Op::Delegate(op) => {
+                touched.extend(op.inos.iter().flat_map(|ino| Object::all_of(*ino)).map(|all| all.start))
+            }
+            // Nobody has copies of delegated objects. But a command that has looked up a name in a delegated directory may
+            // have found the wrong object, and must not be applied after the return.
+            Op::Return(op) => touched.extend(op.dirs.iter().copied().map(Object::all_names)),
+            Op::Replay(_) | Op::Reserve(_) | Op::Forward(_) => {}
             Op::SetAttr(op) => {
                 touched.push(Object::Whole(op.ino));
                 if op.mode.is_some() || op.uid.is_some() || op.gid.is_some() {
@@ -60,6 +71,17 @@ impl Op {
         touched.dedup();
         Ok(touched)
     }
+
+    /// Returns the files and directories that the operation may change, or takes bytes from.
+    pub fn uses<S: Store + ?Sized>(&self, store: &S) -> Result<Vec<Ino>, Fault> {
+        let mut inos: Vec<Ino> = self.touches(store)?.iter().map(Object::ino).collect();
+        if let Op::CopyRange(copy) = self {
+            inos.push(copy.from);
+        }
+        inos.sort_unstable();
+        inos.dedup();
+        Ok(inos)
+    }
 }
 
 /// Returns the object that the value under this key is part of, if any.
@@ -81,6 +103,7 @@ pub fn object_of(key: &Key) -> Option<Object> {
         | Key::Version
         | Key::Rules
         | Key::Access
+        | Key::Delegated(_)
         | Key::OlderName(..) => None,
     }
 }

@@ -2,8 +2,8 @@
 //! reads from.
 
 use super::{Entry, Inode, Key, Run, Stop, Store, Value, Volume};
-use crate::limits::EXTENTS_AT_ONCE;
-use crate::types::{Errno, Ino, Kind, Name, SessionId, Stamp};
+use crate::limits::{EXTENTS_AT_ONCE, INLINE_WRITE_MAX};
+use crate::types::{Delegations, Errno, Ino, Kind, Name, SessionId, Stamp};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -21,12 +21,28 @@ pub struct Txn<'s, S: Store + ?Sized> {
     pub session: Option<SessionId>,
     /// [`EXTENTS_AT_ONCE`]. Tests set a lower limit, so that a small file counts as a large one.
     pub extents_at_once: usize,
+    /// The reserved number that the next new object gets, if a mount has chosen one.
+    pub(super) reserved: Option<Ino>,
+    /// The most bytes that a write may carry itself.
+    pub(super) inline_max: usize,
+    /// The values of all [`Key::Delegated`], which a node keeps in memory.
+    pub delegations: Option<&'s Delegations>,
 }
 
 impl<'s, S: Store + ?Sized> Txn<'s, S> {
     pub fn new(base: &'s S, now: Stamp) -> Self {
         let (changes, keys) = (BTreeMap::new(), Cell::new(0));
-        Txn { base, changes, keys, now, session: None, extents_at_once: EXTENTS_AT_ONCE }
+        Txn {
+            base,
+            changes,
+            keys,
+            now,
+            session: None,
+            extents_at_once: EXTENTS_AT_ONCE,
+            reserved: None,
+            inline_max: INLINE_WRITE_MAX,
+            delegations: None,
+        }
     }
 
     /// Returns the number of keys read and written so far. No operation exceeds
@@ -37,6 +53,10 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
 
     fn count(&self, keys: usize) {
         self.keys.set(self.keys.get() + keys);
+    }
+
+    pub(super) fn changes(&self) -> &BTreeMap<Key, Option<Value>> {
+        &self.changes
     }
 
     pub fn into_changes(self) -> BTreeMap<Key, Option<Value>> {
@@ -76,7 +96,7 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
 
 /// Typed access for the operations of a file system.
 impl<S: Store + ?Sized> Txn<'_, S> {
-    fn find_inode(&self, ino: Ino) -> Run<Option<Inode>> {
+    pub(super) fn find_inode(&self, ino: Ino) -> Run<Option<Inode>> {
         match self.get(&Key::Inode(ino))? {
             Some(Value::Inode(inode)) => Ok(Some(inode)),
             Some(_) => Err(damaged()),

@@ -3,8 +3,8 @@
 use super::locks::FileLocks;
 use super::session::Session;
 use crate::types::{
-    AccessList, Attr, ClusterId, Cookie, Ino, Kind, Members, Name, NodeId, Owner, Rules, SessionId, SliceId, Stamp,
-    Version, XattrName,
+    AccessList, Attr, ClusterId, Cookie, Ino, Inos, Kind, Members, Name, NodeId, Owner, Rules, SessionId, SliceId,
+    Stamp, Version, XattrName,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -53,6 +53,8 @@ pub enum Key {
     Access,
     /// A name of a file other than its newest: the file, the directory, and the place in its listing.
     OlderName(Ino, Ino, Cookie),
+    /// The objects that are delegated to a session. They outlast the session until its lease is over.
+    Delegated(SessionId),
 }
 
 impl Key {
@@ -84,6 +86,7 @@ pub enum Value {
     Rules(Rules),
     Access(Arc<AccessList>),
     OlderName,
+    Delegated(Arc<Inos>),
 }
 
 /// The counters of the whole file system.

@@ -40,6 +40,11 @@ impl Handles {
         self.opened.remove(&handle)
     }
 
+    /// Returns the file that is open for writing under this handle.
+    pub(super) fn written_by(&self, handle: Handle) -> Option<Ino> {
+        self.opened.get(&handle).filter(|opened| opened.write).map(|opened| opened.ino)
+    }
+
     pub(super) fn count(&self) -> usize {
         self.opened.len()
     }

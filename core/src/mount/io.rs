@@ -75,6 +75,8 @@ pub enum Output {
     Groups {
         call: CallId,
     },
+    /// The mount has made the change of this call ahead of the log. The answer follows.
+    Ahead(CallId),
     /// A call has waited for long; for the log.
     Slow(Slow),
     /// The session ended before the mount knew. For the log, once.
@@ -82,6 +84,8 @@ pub enum Output {
         lost: usize,
         /// Objects on which the mount's programs held locks, which are gone.
         unlocked: Vec<Ino>,
+        /// Objects whose last changes may be lost, although programs were told that they had succeeded.
+        unsaved: Vec<Ino>,
     },
     /// An operator broke the locks on an object that programs have open. For the log, once.
     LocksBroken {
@@ -112,6 +116,18 @@ impl Default for Caching {
     fn default() -> Caching {
         Caching { bytes: 128 << 20, listings: true }
     }
+}
+
+/// The calls that wait until changes are on the disks of a majority.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Durable {
+    /// `fsync` waits, as on a local disk.
+    Fsync,
+    /// `fsync` waits, and so does the close of a file that was open for writing, as with NFS.
+    Close,
+    /// Every change waits. The mount does not work ahead.
+    #[default]
+    Op,
 }
 
 /// The time limit for programs' calls, and what happens after it.
@@ -173,6 +189,8 @@ pub struct Stats {
     pub recalled: u64,
     /// Objects of which there are copies.
     pub copies: u64,
+    /// Objects that are delegated to the mount.
+    pub delegated: u64,
     /// Programs' calls under way.
     pub running: u64,
     /// Files and directories that programs have open.

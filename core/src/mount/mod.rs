@@ -17,14 +17,16 @@
 //! ```
 //!
 //! Fetched data outlives the call that asked for it only under a copy ([`copies`]). Every other answer comes from the
-//! node, and writes go through before they return. So every call takes effect at one moment between its start and its
-//! end.
+//! node. A change waits for the log, unless its objects are delegated to this mount ([`delegations`]): then everybody
+//! else waits for the [`journal`]. So every call takes effect at one moment between its start and its end.
+//! [`questions`] and [`changes`] have the two ways through the machine.
 //!
 //! The machine owns the order of the steps, and no rules. Each part is given what it needs, and returns what should
 //! happen next. A part may use those to its left:
 //!
 //! ```text
-//!   call, told, io <- under_way, handles, session <- locks, patience, copies, ahead <- kernel <- MountMachine
+//!   call, told, io, records <- under_way, handles, session <- locks, patience, copies, ahead, journal
+//!                           <- kernel, delegations <- MountMachine
 //! ```
 //! Invariants:
 //! * commands are numbered without gaps, and each is sent until it is answered; a reply is taken once;
@@ -32,33 +34,40 @@
 
 mod ahead;
 mod call;
+mod changes;
 mod copies;
+mod delegations;
 mod handles;
 mod io;
+mod journal;
 mod kernel;
 mod locks;
 mod patience;
+mod questions;
+mod records;
 mod session;
 mod tick;
 mod told;
 mod under_way;
 
 pub use call::{Call, CallId, Done, Handle};
-pub use io::{Caching, Config, Input, Output, Patience, SliceFault, SlicePart, Slow, Stats};
+pub use io::{Caching, Config, Durable, Input, Output, Patience, SliceFault, SlicePart, Slow, Stats};
 pub use told::{Forget, Pages, Part, Valid};
 
-use crate::meta::{Fact, Query};
-use crate::session::{Reply, ToMount};
+use delegations::Delegations;
+use journal::Journal;
+
+use crate::session::ToMount;
 use crate::types::{Cred, Errno, Ino, SessionId};
-use ahead::{Ahead, NOBODY};
+use ahead::Ahead;
 use call::{End, Next, Running, Want};
 use copies::Copies;
 use handles::{Handles, Opened};
 use kernel::{Context, Kernel, Programs};
 use locks::Locks;
 use patience::Hearing;
-use session::{Question, Session, Welcome};
-use under_way::{Calls, is_a_programs};
+use session::{Session, Welcome};
+use under_way::{Calls, JOURNAL, is_a_programs};
 
 pub struct MountMachine {
     now: u64,
@@ -70,6 +79,8 @@ pub struct MountMachine {
     locks: Locks,
     copies: Copies,
     ahead: Ahead,
+    delegations: Delegations,
+    journal: Journal,
     kernel: Kernel,
     hearing: Hearing,
 }
@@ -86,6 +97,8 @@ impl MountMachine {
             locks: Locks::default(),
             copies: Copies::default(),
             ahead: Ahead::default(),
+            delegations: Delegations::default(),
+            journal: Journal::default(),
             kernel: Kernel::default(),
             hearing: Hearing::new(config.patience),
         }
@@ -95,28 +108,42 @@ impl MountMachine {
         self.copies.caching = caching;
     }
 
+    /// Sets which calls wait for the disks. After a change to [`Durable::Op`], all delegations are returned.
+    pub fn set_durable(&mut self, durable: Durable) {
+        self.delegations.durable = durable;
+    }
+
+    /// Whether the nodes have all changes, and nothing is delegated. The mount can then end without harm.
+    pub fn is_settled(&self) -> bool {
+        self.journal.is_applied() && self.delegations.are_none()
+    }
+
     /// Takes an input at `now` (microseconds of a clock that never goes back), and returns what to do, in order.
     pub fn step(&mut self, now: u64, input: Input) -> Vec<Output> {
         self.now = now;
         // Nothing may be answered from copies whose lease is over, so this comes first.
         if self.copies.lease.is_over(now) {
-            self.with_kernel(Kernel::without_copies);
+            self.without_copies();
         }
+        self.delegations.check_lease(self.copies.lease.until(), now);
         match input {
             Input::Tick => self.tick(),
             Input::Call { id, cred, call } => self.begin(id, cred, call),
             Input::Linked => self.session.linked(now, &mut self.out),
             Input::Unlinked => self.session.unlinked(),
             Input::Node(message) => self.node_says(message),
+            Input::Put { call: JOURNAL, id, outcome } => self.journal.uploaded(id, outcome, now),
             Input::Put { call, id, outcome } => self.go_on(call, |running| running.slice_stored(id, outcome, now)),
             Input::Got { call, outcome } => self.go_on(call, |running| running.parts_came(outcome, now)),
             Input::Groups { call, groups } => self.go_on(call, |running| running.groups_came(groups)),
             Input::Forgot { what, knew } => {
                 let waited = self.with_kernel(|kernel, mount| kernel.forgot(what, knew, mount));
                 waited.into_iter().for_each(|call| self.go_on(call, Running::let_go));
+                self.wake();
             }
             Input::Interrupt { call } => self.interrupt(call),
         }
+        self.send_journal();
         std::mem::take(&mut self.out)
     }
 
@@ -127,7 +154,8 @@ impl MountMachine {
 
     pub fn stats(&self) -> Stats {
         let (running, open) = (self.calls.count() as u64, self.handles.count() as u64);
-        Stats { running, open, linked: self.session.is_up(), ..self.copies.stats() }
+        let delegated = self.delegations.records.count() as u64;
+        Stats { running, open, delegated, linked: self.session.is_up(), ..self.copies.stats() }
     }
 
     pub fn session(&self) -> Option<SessionId> {
@@ -140,8 +168,10 @@ impl MountMachine {
     }
 
     /// Whether something is to be done soon, so that the shell should tick faster.
-    pub fn is_waiting_for_kernel(&self) -> bool {
-        self.kernel.is_waiting(self.copies.lease.ends_soon(self.now))
+    pub fn needs_tick_soon(&self) -> bool {
+        let is_busy =
+            self.journal.is_gathering() || self.delegations.count_leaving() > 0 || !self.calls.parked.is_empty();
+        is_busy || self.kernel.is_waiting(self.copies.lease.ends_soon(self.now))
     }
 
     /// Returns the pieces of this part that the kernel can forget right now without waiting for an answer of this
@@ -165,7 +195,7 @@ impl MountMachine {
             self.release(handle);
             return self.respond(id, Ok(Done::Nothing), Valid::default());
         }
-        if let Some(outcome) = self.locks.settle(&call) {
+        if let Some(outcome) = self.locks.settle(&call).or_else(|| self.settle_sync(&call)) {
             return self.respond(id, outcome, Valid::default());
         }
         if let Some(ino) = call.writes_mapped() {
@@ -213,12 +243,12 @@ impl MountMachine {
                 let (cred, query) = (running.cred.clone(), query.clone());
                 self.ask(id, cred, query);
             }
-            Some(Want::Do(_)) => {
-                if self.session.admit(id, self.calls.weight(id)) {
-                    self.send(id);
+            Some(Want::Do(_) | Want::Put(_)) => self.change(id),
+            Some(Want::Commit) => {
+                if !self.journal.wait(id, None) {
+                    self.journal_applied(id);
                 }
             }
-            Some(Want::Put(_)) => self.out.extend(self.calls.put(id, self.session.id(), now)),
             Some(Want::Get(parts)) => {
                 let parts = parts.clone();
                 match self.with_kernel(|kernel, mount| kernel.may_get_old_pages(id, mount)) {
@@ -228,47 +258,6 @@ impl MountMachine {
             }
             // The node tells the mount, or the mount asks when it is time.
             Some(Want::Grant { .. }) | None => {}
-        }
-    }
-
-    /// Answers from copies, or asks the node.
-    fn ask(&mut self, id: CallId, cred: Cred, query: Query) {
-        let now = self.now;
-        if let Some(reply) = self.copies.answer(&cred, &query, now) {
-            return self.go_on(id, |running| running.answered(reply, true, now));
-        }
-        let for_pages = self.calls.get(id).is_some_and(|running| running.call.is_for_pages());
-        let keep = self.copies.want(&query, for_pages, now);
-        self.renew_lease();
-        self.ahead.missed(&query, now);
-        self.ask_node(id, cred, if keep { self.copies.whole_page(query) } else { query }, keep);
-        self.ask_ahead();
-    }
-
-    fn ask_ahead(&mut self) {
-        while let Some(query) = self.ahead.next(|query| self.copies.want(query, false, self.now)) {
-            self.ask_node(NOBODY, Cred::ROOT, query, true);
-        }
-    }
-
-    fn ask_node(&mut self, call: CallId, cred: Cred, query: Query, keep: bool) {
-        let said = self.copies.says();
-        self.session.ask(Question { call, cred, query, keep, said }, self.now, &mut self.out);
-    }
-
-    /// Sends a call's command. The copies that the node would recall for it go back first.
-    fn send(&mut self, id: CallId) {
-        let Some((cred, op)) = self.calls.command(id) else { return };
-        if self.session.is_up() {
-            self.with_kernel(|kernel, mount| kernel.give_back_before(&op, mount));
-        }
-        let said = self.copies.says();
-        self.session.send(id, said, cred, op, self.now, &mut self.out);
-    }
-
-    fn send_held_back(&mut self) {
-        while let Some(id) = self.session.next_held_back(|id| self.calls.weight(id)) {
-            self.send(id);
         }
     }
 
@@ -299,6 +288,9 @@ impl MountMachine {
     }
 
     fn respond(&mut self, call: CallId, outcome: Result<Done, Errno>, valid: Valid) {
+        if let Some(attr) = outcome.as_ref().ok().and_then(Done::attr) {
+            self.delegations.lease.saw(attr.ctime, self.now);
+        }
         self.out.push(Output::Respond { call, outcome, valid });
     }
 
@@ -337,7 +329,11 @@ impl MountMachine {
         if write {
             self.with_kernel(|kernel, mount| kernel.writer_closed(ino, mount));
         }
-        let own = self.locks.released(handle, ino, self.handles.have(ino));
+        let is_open = self.handles.have(ino);
+        if !is_open {
+            self.delegations.losses.closed(ino);
+        }
+        let own = self.locks.released(handle, ino, is_open);
         self.begin_own(own);
     }
 }
@@ -356,27 +352,22 @@ impl MountMachine {
             ToMount::Welcome { session, nonce, .. } => self.welcomed(session, nonce),
             ToMount::Gone { session } if self.session.id() == Some(session) => self.fenced(),
             ToMount::Gone { .. } => {}
-            ToMount::Replies(replies) => {
-                for (number, reply) in replies {
-                    if let Some(sent) = self.session.replied(number, now) {
-                        self.with_kernel(|kernel, mount| kernel.changed(&sent, mount));
-                        self.go_on(sent.call, |running| running.replied(reply, now));
-                    }
-                }
-                self.copies.drop_left();
-                self.send_held_back();
-            }
+            ToMount::Replies(replies) => self.replied(replies),
             ToMount::Copies(left) => self.copies.come_ahead(left),
             ToMount::Answer { id, reply, facts } => self.answered(id, reply, facts),
-            ToMount::Lease { sent, lasts, date } => {
-                self.copies.lease.came(sent, lasts, now);
+            ToMount::Lease { sent, lasts, date, delegates } => {
+                // The kernel keeps delegated objects under this lease too.
+                let latest = if self.delegations.records.is_empty() { u64::MAX } else { self.delegations.lease.until };
+                self.copies.lease.came(sent, lasts, latest, now);
+                self.delegations.are_offered |= delegates;
                 self.copies.lease.is_now(date, now);
             }
             ToMount::Recall(objects) => self.with_kernel(|kernel, mount| kernel.recalled(objects, mount)),
-            ToMount::Again => {
-                if self.session.asked_again(now, &mut self.out) {
-                    self.send_held_back();
-                }
+            ToMount::Again => self.session.asked_again(now, &mut self.out),
+            ToMount::Reclaim(inos) => {
+                self.delegations.recalled(inos, now);
+                self.journal.flush();
+                self.return_delegations();
             }
             ToMount::LockCame { ticket } => self.ask_for_grant(CallId(ticket)),
             ToMount::LocksBroken { ino } => self.locks_broken(ino),
@@ -388,39 +379,30 @@ impl MountMachine {
         }
     }
 
-    fn answered(&mut self, id: u64, reply: Reply, facts: Vec<Fact>) {
-        let (now, Some(Question { call, query, said, .. })) = (self.now, self.session.answered(id)) else { return };
-        self.copies.listed(&reply, &facts);
-        self.ahead.answered(call, &query, &reply, &facts, now);
-        let kept = !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
-        self.go_on(call, |running| running.answered(reply, kept, now));
-        if self.copies.is_nearly_full() {
-            self.with_kernel(Kernel::sweep);
-        }
-        self.ask_ahead();
-    }
-
     fn welcomed(&mut self, session: SessionId, nonce: u64) {
         match self.session.welcomed(session, nonce) {
             Welcome::Late => return,
             Welcome::Other => return self.fenced(),
-            Welcome::OnNewStream => self.with_kernel(Kernel::without_copies),
+            Welcome::OnNewStream => self.without_copies(),
             Welcome::Again => {}
         }
         self.session.send_again(self.now, &mut self.out);
-        self.send_held_back();
         self.retry_slices(0);
+        self.wake();
     }
 
     /// Ends the session and begins a new one. Commands under way may have happened or not, and their programs are told
     /// so.
     fn fenced(&mut self) {
         let mut lost = self.session.end();
+        lost.retain(|call| *call != JOURNAL);
+        let (unsaved, failing) = self.lose_journal();
+        lost.extend(failing);
         // Slices of the old session may be collected at any time, so a call that stored one and has not used it yet is
         // lost too.
         lost.extend(self.calls.those(Running::has_stored_slice));
         let unlocked = self.locks.lose_all(&self.handles.inos());
-        self.out.push(Output::Fenced { lost: lost.len(), unlocked });
+        self.out.push(Output::Fenced { lost: lost.len(), unlocked, unsaved });
         // Nothing may be written that relied on lost locks either: others may have them by now.
         lost.extend(self.locks.relying_on_lost(&self.calls));
         for call in lost {
@@ -451,6 +433,11 @@ impl MountMachine {
         } else if self.locks.break_open(ino) {
             self.out.push(Output::LocksBroken { ino });
         }
+    }
+
+    fn without_copies(&mut self) {
+        self.delegations.close_until(self.copies.lease.kernel_until(), self.now);
+        self.with_kernel(Kernel::without_copies);
     }
 
     fn renew_lease(&mut self) {

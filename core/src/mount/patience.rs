@@ -87,7 +87,7 @@ impl Hearing {
             _ if !is_up => "a node that can be reached".into(),
             Some(Want::Grant { .. }) => a_lock(running.in_the_way.as_ref().map(|(what, at)| (what, now - at))),
             Some(Want::Ask(_)) => "an answer".into(),
-            Some(Want::Do(_)) => "a change to be committed".into(),
+            Some(Want::Do(_) | Want::Commit) => "a change to be committed".into(),
             Some(Want::Put(_)) => "data to be stored".into(),
             Some(Want::Get(_)) => "data".into(),
             None => "the groups of its caller".into(),

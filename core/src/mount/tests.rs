@@ -11,7 +11,7 @@ use super::*;
 use crate::limits::{SESSION_WINDOW, SESSION_WINDOW_BYTES};
 use crate::meta::locks::LockKind;
 use crate::meta::ops::{GetAttr, Open, ReadLayout, SliceRef, Unlink, Write, WriteAt, WriteData};
-use crate::meta::{Answer, Layout, Op, Piece, PieceSource};
+use crate::meta::{Answer, Layout, Op, Piece, PieceSource, Query};
 use crate::session::{Reply, ToNode};
 use crate::types::{Attr, Kind, Name, NodeId, SliceId, Stamp, Version};
 use bytes::Bytes;

@@ -13,10 +13,7 @@ const RETRY_SLICE_US: u64 = 200_000;
 impl MountMachine {
     pub(super) fn tick(&mut self) {
         let now = self.now;
-        // Commands that are sent again have smaller numbers than those that were held back, so they go first.
-        if self.session.tick(now, &mut self.out) {
-            self.send_held_back();
-        }
+        self.session.tick(now, &mut self.out);
         self.retry_slices(RETRY_SLICE_US);
         if self.locks.is_time_to_ask(now) {
             self.calls.those(Running::waits_for_grant).into_iter().for_each(|id| self.ask_for_grant(id));
@@ -26,6 +23,10 @@ impl MountMachine {
         self.renew_lease();
         self.with_kernel(Kernel::sweep);
         self.copies.free_ended();
+        self.delegations.sweep(now);
+        self.journal.sweep();
+        self.return_delegations();
+        self.wake();
         self.kernel.tick_locations(now).into_iter().for_each(|call| self.go_on(call, Running::let_go));
         // Calls lose patience last, because everything above may have ended them.
         if self.hearing.has_to_ask(&self.calls, now) {

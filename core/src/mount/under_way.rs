@@ -2,13 +2,17 @@
 
 use super::call::{Call, CallId, Running, Want};
 use super::io::Output;
+use crate::meta::Query;
 use crate::meta::ops::AwaitsLock;
-use crate::meta::{Op, Query};
 use crate::types::{Cred, Ino, SessionId, SliceId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The mount's own calls are numbered from here; programs' never get that far.
 const OWN_CALLS: u64 = 1 << 62;
+
+/// The calls of the commands that no program waits for, and of the renewals of delegations. No such calls run.
+pub(super) const JOURNAL: CallId = CallId(u64::MAX - 1);
+pub(super) const RENEWAL: CallId = CallId(u64::MAX - 2);
 
 /// Whether a program made this call and waits for its outcome.
 pub(super) fn is_a_programs(id: CallId) -> bool {
@@ -23,6 +27,8 @@ pub(super) struct Calls {
     /// The numbers of the mount's own calls, and of slices.
     own: u64,
     slices: u64,
+    /// The calls that wait for a delegated object, or for room in the journal. They try again when something has changed.
+    pub(super) parked: BTreeSet<CallId>,
 }
 
 impl Calls {
@@ -121,16 +127,8 @@ impl Calls {
         }
     }
 
-    /// Returns the command that a call needs, with the rights of its caller.
-    pub(super) fn command(&self, id: CallId) -> Option<(Cred, Op)> {
-        let running = self.running.get(&id)?;
-        running.command().map(|op| (running.cred.clone(), op.clone()))
-    }
-
-    /// Returns the weight of the command that a call needs.
-    pub(super) fn weight(&self, id: CallId) -> usize {
-        let running = self.running.get(&id);
-        let command = running.and_then(|running| Some(running.command()?.weight() + running.cred.weight()));
-        command.unwrap_or(0)
+    pub(super) fn next_slice(&mut self, session: SessionId) -> SliceId {
+        self.slices += 1;
+        SliceId { session, number: self.slices }
     }
 }

@@ -206,6 +206,17 @@ pub enum Output {
         who: Principal,
         what: &'static str,
     },
+    /// A session has ended, after its command with this number.
+    SessionEnded {
+        session: SessionId,
+        last: u64,
+    },
+    /// A change that a mount made ahead had another outcome here, so its session ends. This is a bug; for the log.
+    Mispredicted {
+        session: SessionId,
+        what: &'static str,
+        reply: Reply,
+    },
     /// The nodes of the cluster, as of now.
     Members(Members),
     MembersChanged {

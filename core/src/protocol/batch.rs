@@ -68,6 +68,8 @@ pub enum Item {
         order: AccessOrder,
         now: i64,
     },
+    /// Ends the delegations of a session that is over, and whose lease on them is over too.
+    Revoke(SessionId),
 }
 
 impl Item {

@@ -160,6 +160,7 @@ pub enum ToPeer {
     /// To the leader: a query, with an id chosen by the sender.
     Ask {
         who: Principal,
+        session: Option<SessionId>,
         id: u64,
         cred: Cred,
         query: Query,
@@ -189,6 +190,11 @@ pub enum ToPeer {
     /// From the leader: asks which of the sessions that are connected to the receiver have these orphans open.
     WhoHolds {
         round: u64,
+        inos: Vec<Ino>,
+    },
+    /// From the leader: the mount with this session is to return these delegated objects.
+    Reclaim {
+        session: SessionId,
         inos: Vec<Ino>,
     },
     /// To the leader: the orphans that one session has open.

@@ -69,6 +69,9 @@ pub(crate) const NAMES_SERVICES: u32 = 14;
 /// The first version with an access list, and with sessions that belong to somebody.
 pub const KNOWS_GUESTS: u32 = 15;
 
+/// The first version with delegations.
+pub const DELEGATES: u32 = 16;
+
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.
 pub(crate) const UNNAMED: u32 = 9;

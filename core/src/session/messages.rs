@@ -65,6 +65,7 @@ impl ToMount {
             ToMount::Answer { .. } => "answer",
             ToMount::Lease { .. } => "lease",
             ToMount::Recall(_) => "recall",
+            ToMount::Reclaim(_) => "reclaim",
             ToMount::Again => "again",
             ToMount::WhoHolds { .. } => "who_holds",
             ToMount::WhoUses { .. } => "who_uses",
@@ -100,15 +101,18 @@ pub enum ToMount {
         facts: Vec<Fact>,
     },
     /// Copies may be used for `lasts` microseconds after the moment at which the mount's clock showed `sent`. `date` is
-    /// the node's.
+    /// the node's. `delegates` says whether the version in force knows delegations.
     Lease {
         sent: u64,
         lasts: u64,
         date: Stamp,
+        delegates: bool,
     },
     /// Somebody is about to change these objects. The mount and its kernel drop their copies, and the mount answers
     /// with [`ToNode::Returned`].
     Recall(Vec<Object>),
+    /// Somebody waits for these delegated objects. The mount sends its journal, and returns them.
+    Reclaim(Vec<Ino>),
     /// A message to the leader was lost. The mount sends all unanswered commands and queries again.
     Again,
     /// Asks which of these orphans the mount has open.

@@ -69,6 +69,9 @@ impl Cookie {
 }
 
 impl Version {
+    /// The version in an answer about an object that is delegated to the asking mount, which has newer attributes.
+    pub const DELEGATED: Version = Version(0);
+
     pub fn next(self) -> Version {
         Version(self.0 + 1)
     }

@@ -2,6 +2,7 @@
 
 mod attr;
 mod cred;
+mod delegations;
 mod errno;
 mod fetching;
 mod guests;
@@ -18,6 +19,7 @@ mod stamp;
 
 pub use attr::{Attr, Kind};
 pub use cred::{Cred, Owner};
+pub use delegations::{Delegations, Inos};
 pub use errno::Errno;
 pub use fetching::Fetching;
 pub use guests::{AccessChange, AccessError, AccessList, AccessOrder, Guest, Invite, PublicKey, TicketHash};

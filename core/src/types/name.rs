@@ -37,6 +37,11 @@ impl Name {
         }
     }
 
+    /// Returns the empty name, which no entry has.
+    pub(super) fn empty() -> Name {
+        Name(Arc::default())
+    }
+
     /// Returns the first name in the order of names.
     pub fn first() -> Name {
         Name([1].into())

@@ -14,6 +14,17 @@ pub enum Object {
 }
 
 impl Object {
+    /// Returns the object that stands for all names of a directory at once. Commands may touch it, and it has no copies.
+    pub fn all_names(dir: Ino) -> Object {
+        Object::Entry(dir, Name::empty())
+    }
+
+    /// Returns the ranges in which all objects of a file or directory lie.
+    pub fn all_of(ino: Ino) -> [std::ops::Range<Object>; 3] {
+        [Object::Whole, Object::Rights, Object::all_names]
+            .map(|object| object(ino)..object(Ino(ino.0.saturating_add(1))))
+    }
+
     /// Returns the inode number of the file or directory.
     pub fn ino(&self) -> Ino {
         match self {

@@ -35,6 +35,12 @@ impl Rights {
     pub const USUAL: Rights =
         Rights { read_only: false, root: Ino::ROOT, squash: Squash::None, until: None, sessions: 32, requests: 32 };
 
+    /// Whether objects may be delegated to the mount. A holder chooses timestamps and can keep others waiting, so it
+    /// must be trusted with the whole tree.
+    pub fn may_work_ahead(&self) -> bool {
+        self.reads_all() && !self.read_only
+    }
+
     /// Whether every name and every byte may be read.
     pub fn reads_all(&self) -> bool {
         self.root == Ino::ROOT && self.squash == Squash::None

@@ -1,41 +1,78 @@
 //! Answers questions from the view, and names the facts that an answer rests on.
 
 use super::{View, listed};
-use crate::meta::{Answer, Fact, Query, Recording, Run, Step, Stop, Store, Txn};
+use crate::meta::{Answer, Fact, Fault, Key, Query, Recording, Run, Step, Stop, Store, Txn, Value};
 use crate::replicas::room_for_all;
 use crate::session::Reply;
-use crate::types::{Cred, Errno, Space, Stamp};
+use crate::types::{Cred, Errno, Ino, SessionId, Space, Stamp, Version};
+use std::cell::RefCell;
 
-/// Returns the answer, and the facts that it rests on. `keys` counts the keys that were read.
-pub(crate) fn answer_with_facts(view: &View, cred: &Cred, query: &Query, keys: &mut usize) -> (Reply, Vec<Fact>) {
-    let recording = Recording::new(view);
-    let mut txn = Txn::new(&recording, Stamp::default());
-    let outcome = run(view, &mut txn, cred, query);
-    *keys += txn.keys();
-    let reply = reply_of(outcome, view);
-    (reply, recording.facts(query))
+/// The view as one session sees it during one question. The state may be out of date for delegated objects. So an
+/// answer counts only if it met none of another session, and the session's own ones have [`Version::DELEGATED`].
+pub(crate) struct Asking<'v> {
+    view: &'v View,
+    session: Option<SessionId>,
+    foreign: RefCell<Vec<Ino>>,
 }
 
-/// Returns the answer and its facts, or `None` if the answer also rests on something that tokens and copies do not
-/// protect.
-pub(crate) fn answer_with_all_facts(
-    view: &View,
-    cred: &Cred,
-    query: &Query,
-    keys: &mut usize,
-) -> Option<(Reply, Vec<Fact>)> {
-    let recording = Recording::new(view);
-    let mut txn = Txn::new(&recording, Stamp::default());
-    let outcome = run(view, &mut txn, cred, query);
-    *keys += txn.keys();
-    recording.is_all_of_objects().then(|| (reply_of(outcome, view), recording.facts(query)))
+impl<'v> Asking<'v> {
+    pub(crate) fn new(view: &'v View, session: Option<SessionId>) -> Asking<'v> {
+        Asking { view, session, foreign: RefCell::default() }
+    }
+
+    /// Returns the answer, or the objects that must be returned first. `keys` counts the keys that were read.
+    pub(crate) fn answer(self, cred: &Cred, query: &Query, keys: &mut usize) -> Result<Reply, Vec<Ino>> {
+        self.answer_from(&self, cred, query, keys)
+    }
+
+    /// Returns the answer and the facts that it rests on, or the objects that must be returned first.
+    pub(crate) fn with_facts(
+        self,
+        cred: &Cred,
+        query: &Query,
+        keys: &mut usize,
+    ) -> Result<(Reply, Vec<Fact>), Vec<Ino>> {
+        let recording = Recording::new(&self);
+        Ok((self.answer_from(&recording, cred, query, keys)?, recording.facts(query)))
+    }
+
+    /// Returns the answer and its facts, or `None` if the answer also rests on something that tokens and copies do not
+    /// protect.
+    pub(crate) fn with_all_facts(self, cred: &Cred, query: &Query, keys: &mut usize) -> Option<(Reply, Vec<Fact>)> {
+        if self.view.delegations.holder(query.subject()?).is_some() {
+            return None;
+        }
+        let recording = Recording::new(&self);
+        let reply = self.answer_from(&recording, cred, query, keys).ok()?;
+        recording.is_all_of_objects().then(|| (reply, recording.facts(query)))
+    }
+
+    fn answer_from(&self, store: &impl Store, cred: &Cred, query: &Query, keys: &mut usize) -> Result<Reply, Vec<Ino>> {
+        let mut txn = Txn::new(store, Stamp::default());
+        let outcome = run(self.view, &mut txn, cred, query);
+        *keys += txn.keys();
+        let foreign = self.foreign.take();
+        if foreign.is_empty() { Ok(reply_of(outcome, self.view)) } else { Err(foreign) }
+    }
 }
 
-pub(crate) fn answer(view: &View, cred: &Cred, query: &Query, keys: &mut usize) -> Reply {
-    let mut txn = Txn::new(view, Stamp::default());
-    let outcome = run(view, &mut txn, cred, query);
-    *keys += txn.keys();
-    reply_of(outcome, view)
+/// Only inodes are watched, because every question reads an object's inode before anything else of it.
+impl Store for Asking<'_> {
+    fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
+        let mut value = self.view.get(key)?;
+        if let (Key::Inode(ino), Some(Value::Inode(inode))) = (key, &mut value) {
+            match self.view.delegations.holder(*ino) {
+                None => {}
+                holder if holder == self.session => inode.version = Version::DELEGATED,
+                Some(_) => self.foreign.borrow_mut().push(*ino),
+            }
+        }
+        Ok(value)
+    }
+
+    fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
+        self.view.range(from, to, max)
+    }
 }
 
 fn run<S: Store + ?Sized>(view: &View, txn: &mut Txn<'_, S>, cred: &Cred, query: &Query) -> Run<Answer> {

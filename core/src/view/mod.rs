@@ -18,7 +18,7 @@ mod layers;
 mod locks;
 mod shared;
 
-pub(crate) use answers::{answer, answer_with_all_facts, answer_with_facts, disks_together};
+pub(crate) use answers::{Asking, disks_together};
 pub use base::{Base, Freeze};
 pub use layers::Changes;
 pub use locks::{BrokenRow, Clients, LockList, LockRow};
@@ -27,7 +27,7 @@ pub(crate) use shared::Shared;
 
 use crate::limits::LAYERS_MAX;
 use crate::meta::{Fault, Key, Store, Value};
-use crate::types::{AccessList, Ino, Members, NodeId, Space};
+use crate::types::{AccessList, Delegations, Ino, Members, NodeId, Space};
 use layers::{Layer, between};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,6 +74,8 @@ pub(crate) struct View {
     pub(crate) spaces: BTreeMap<NodeId, Space>,
     /// The value of [`Key::Access`], which every request of a guest needs.
     pub(crate) access: Arc<AccessList>,
+    /// The values of all [`Key::Delegated`], which every request needs.
+    pub(crate) delegations: Delegations,
     /// On the leader: objects that lost their last name a moment ago and may still be opened, because no mount was
     /// asked about them yet.
     just_unlinked: Option<BTreeSet<Ino>>,
@@ -92,6 +94,7 @@ impl View {
             base,
             spaces: BTreeMap::new(),
             access: Arc::default(),
+            delegations: Delegations::default(),
             just_unlinked: None,
         }
     }

@@ -1,6 +1,6 @@
 //! The state, shared between the machine, which changes it, and other threads, which answer questions from it.
 
-use super::answers::answer;
+use super::answers::Asking;
 use super::{Base, View};
 use crate::meta::{Fault, Key, Query, Store, Value};
 use crate::session::Reply;
@@ -68,10 +68,10 @@ impl Reader {
     /// Returns the answer, or `None` if this node may not have the latest state. Then the machine must be asked.
     /// `clock` is read again after the state: the answer counts only if the lease was still valid then.
     pub fn ask(&self, clock: impl Fn() -> u64, cred: &Cred, query: &Query) -> Option<Reply> {
-        if !self.0.may_read(clock()) {
+        if !self.0.may_read(clock()) || matches!(query, Query::GetTerms(_)) {
             return None;
         }
-        let reply = answer(&self.0.read(), cred, query, &mut 0);
+        let reply = Asking::new(&self.0.read(), None).answer(cred, query, &mut 0).ok()?;
         self.0.may_read(clock()).then_some(reply)
     }
 

@@ -2,7 +2,7 @@
 //! reply.
 
 use super::answer::{self, Refuse};
-use super::calls::{ask, change, create, is_mapped, lookup_name, rename, symlink_target, write};
+use super::calls::{ask, change, create, is_mapped, is_synchronous, lookup_name, rename, symlink_target, write};
 use super::convert::{
     Opening, fallocate_how, file_name, lock_type, mknod_kind, opening, permissions, seek_for, set_time, xattr_how,
     xattr_name,
@@ -85,6 +85,24 @@ impl<C: Caller> Adapter<C> {
             drop(place);
             finish(reply, done);
         });
+    }
+
+    /// Returns a `finish` that first runs one more call, and replies with its error if it fails.
+    fn then<R: Refuse>(
+        &self,
+        request: &Request,
+        next: Option<Call>,
+        finish: fn(R, Done),
+    ) -> impl FnOnce(R, Done) + use<R, C> {
+        let (caller, who) = (self.caller.clone(), who(request));
+        move |reply, done| {
+            let Some(next) = next else { return finish(reply, done) };
+            let ended = move |result, _kept| match result {
+                Ok(_) => finish(reply, done),
+                Err(errno) => reply.refuse(errno),
+            };
+            caller.call(who, next, Box::new(ended));
+        }
     }
 
     /// Runs a call whose answer the kernel may cache. `finish` also sends the reply if the call fails.
@@ -277,22 +295,18 @@ impl<C: Caller> Filesystem for Adapter<C> {
         reply: ReplyWrite,
     ) {
         let bytes = if is_mapped(write_flags) { 0 } else { data.len() };
-        self.carry_in_room(request, bytes, reply, answer::written, || {
-            Ok(write(who(request), self.root.ino(number), offset, data, flags, write_flags))
+        let ino = self.root.ino(number);
+        let finish = self.then(request, is_synchronous(flags).then_some(Call::Sync { ino }), answer::written);
+        self.carry_in_room(request, bytes, reply, finish, || {
+            Ok(write(who(request), ino, offset, data, flags, write_flags))
         });
     }
 
-    /// Releases the process's `fcntl` locks on the file, as every close does. A close has nothing else to wait for,
-    /// because writes were complete when they were answered.
-    fn flush(&self, request: &Request, number: INodeNo, _fh: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
-        let call = Call::Unlock {
-            ino: self.root.ino(number),
-            owner: owner.0,
-            kind: LockKind::Process,
-            start: 0,
-            end: u64::MAX,
-        };
-        self.carry(request, Ok(call), reply, answer::empty);
+    /// Releases the process's `fcntl` locks on the file, as every close does, and reports lost writes.
+    fn flush(&self, request: &Request, number: INodeNo, fh: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
+        let (ino, owner, kind) = (self.root.ino(number), owner.0, LockKind::Process);
+        let finish = self.then(request, Some(Call::Close(Handle(fh.0))), answer::empty);
+        self.carry(request, Ok(Call::Unlock { ino, owner, kind, start: 0, end: u64::MAX }), reply, finish);
     }
 
     fn getlk(

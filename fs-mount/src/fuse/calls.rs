@@ -66,3 +66,9 @@ pub(super) fn write(who: Who, ino: Ino, offset: u64, data: &[u8], flags: OpenFla
     let kill_suid = who.uid != 0 || write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID);
     Call::Write { ino, at, data: Bytes::copy_from_slice(data), kill_suid, mapped }
 }
+
+/// Whether a write must be durable when it returns. The kernel sends no FSYNC after a direct write. O_SYNC includes
+/// the bit of O_DSYNC.
+pub(super) fn is_synchronous(flags: OpenFlags) -> bool {
+    flags.0 as u32 & OFlags::SYNC.bits() != 0
+}

@@ -70,7 +70,7 @@ impl State {
             }
             Call::Read { ino, offset, len, .. } => Ok(Done::Data(self.read(who, ino, offset, len)?)),
             Call::Write { ino, at, data, kill_suid, .. } => self.write(who, ino, at, data, kill_suid),
-            Call::Sync { .. } => Ok(Done::Nothing),
+            Call::Sync { .. } | Call::Close(_) => Ok(Done::Nothing),
             Call::Release(handle) => {
                 self.release(handle);
                 Ok(Done::Nothing)

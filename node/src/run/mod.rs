@@ -254,6 +254,10 @@ impl Runner {
             Output::MembersChanged { request, outcome } => self.callers.members_changed(request, outcome),
             Output::AccessChanged { request, outcome, .. } => self.callers.access_changed(request, outcome),
             Output::Refused { who, what } => audit::refused(audit::name(who, &self.machine.reader().access()), what),
+            Output::SessionEnded { session, last } => tracing::debug!(%session, last, "a session has ended"),
+            Output::Mispredicted { session, what, reply } => {
+                tracing::error!(%session, what, ?reply, "a mount's change had another outcome here, so its session ends; please report this bug");
+            }
             Output::Members(members) => {
                 record::members(&self.folder, &members)?;
                 self.identity.set_members(&members);

@@ -125,6 +125,9 @@ pub enum Act {
         write: bool,
     },
     Release,
+    Sync {
+        ino: Ino,
+    },
     Lock {
         lock: LockId,
         exclusive: bool,

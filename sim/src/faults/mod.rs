@@ -39,6 +39,13 @@ pub(crate) fn happen(scene: &mut Scene, nodes: &mut Nodes, mounts: &mut [Mount],
                 mounts[mount].start(scene);
             }
         }
+        Fault::WhileAhead(_) if scene.calm => {}
+        Fault::WhileAhead(mount) => match scene.rng.below(4) {
+            0 => kill_a_mount(scene, &mut mounts[mount], mount),
+            1 => mounts[mount].freeze(scene),
+            2 => cuts::break_a_stream(scene, &mounts[mount]),
+            _ => kill_for_a_while(scene, nodes, "kill leader", &nodes.leaders()),
+        },
         Fault::Access => guests::next_step(scene, nodes, mounts),
         Fault::GivesUp(guest) => guests::gives_up(scene, mounts, guest),
         Fault::Mend => scene.net.heal(),

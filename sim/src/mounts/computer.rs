@@ -8,12 +8,12 @@ use crate::kernel::directories::{is_being_changed, is_locked, keeps_from_forgett
 use crate::kernel::{Kernel, Notice, Outcome, PageRead, PageReply};
 use crate::names::LOG;
 use crate::planted::Planted;
-use crate::programs::{Held, Pending, Process, as_fcntl, call_of, is_for_anyone, saw};
-use crate::scene::{Event, Scene};
+use crate::programs::{Held, Pending, Process, as_fcntl, call_of, is_for_anyone, look_at, saw};
+use crate::scene::{Event, Fault, Scene};
 use baton_core::meta::Op;
 use baton_core::meta::ops::GetAttr;
-use baton_core::mount::{Call, CallId, Done, Forget, Input, Valid};
-use baton_core::types::{Cred, Errno, Ino};
+use baton_core::mount::{Call, CallId, Done, Forget, Handle, Input, Valid};
+use baton_core::types::{Cred, Errno, Ino, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time in which a mount that was frozen notices that its lease has expired, and makes its kernel forget pages.
@@ -31,6 +31,10 @@ pub(super) struct Computer {
     fenced_at: u64,
     /// How often the mount was fenced. Files that it opened before may be gone.
     fenced: u64,
+    /// Whether the mount has reported that changes were lost.
+    has_lost: bool,
+    /// The calls of `fsync`, each with its session and the number of changes that it covers.
+    syncs: BTreeMap<CallId, (SessionId, usize)>,
 }
 
 impl Computer {
@@ -44,6 +48,8 @@ impl Computer {
             next_call: 0,
             fenced_at: u64::MAX,
             fenced: 0,
+            has_lost: false,
+            syncs: BTreeMap::new(),
         }
     }
 
@@ -51,6 +57,7 @@ impl Computer {
     pub(super) fn start(&mut self, scene: &mut Scene, shell: &Shell) {
         self.kernel = Kernel::default();
         self.processes.clear();
+        self.has_lost = false;
         for process in 0..scene.plan.processes {
             scene.stats.processes += 1;
             self.processes.push(Process::new(scene.stats.processes));
@@ -73,8 +80,26 @@ impl Computer {
         !self.calls.is_empty()
     }
 
+    /// Notes that the mount has made the change of a call ahead.
+    pub(super) fn worked_ahead(&self, scene: &mut Scene, session: SessionId, call: CallId) {
+        scene.count("change made ahead");
+        let Some(pending) = &self.processes[self.calls[&call]].pending else { return };
+        let strikes = !scene.calm && scene.rng.one_in(150);
+        if strikes || scene.evidence.news.is_some() || scene.rng.one_in(scene.plan.roams) {
+            scene.evidence.news = look_at(&pending.act).map(|look| (self.mount, look));
+        }
+        if strikes {
+            let delay = scene.rng.range(1, 5_000);
+            scene.after(delay, Event::Fault(Fault::WhileAhead(self.mount)));
+        }
+        let journal = scene.evidence.journals.of(session);
+        journal.clients.extend(self.processes.iter().map(|process| process.client));
+        journal.changes.push(pending.entry);
+    }
+
     /// Notes that the mount's session ended with all its locks.
-    pub(super) fn fenced(&mut self, scene: &mut Scene) {
+    pub(super) fn fenced(&mut self, scene: &mut Scene, unsaved: Vec<Ino>) {
+        self.has_lost |= !unsaved.is_empty();
         for process in &mut self.processes {
             process.lose_locks();
             scene.evidence.locks_lost(scene.now, process.client);
@@ -149,7 +174,15 @@ impl Computer {
         {
             return self.read_page(scene, shell, at, read, held);
         }
-        let (act, held) = if scene.calm { process.last_act()? } else { process.next_act(&mut scene.rng) };
+        let (act, held) = if scene.calm {
+            process.last_act()?
+        } else if let Some((_, look)) = scene.evidence.news.take_if(|(of, _)| *of != self.mount) {
+            (look, None)
+        } else if scene.plan.ahead && !scene.rng.one_in(scene.plan.roams) {
+            process.next_act_at_home(&mut scene.rng, self.mount)
+        } else {
+            process.next_act(&mut scene.rng)
+        };
         let now = shell.clock().mono(scene.now);
         if let Some(outcome) = self.kernel.answer(&act, now)
             && !is_being_changed(&act, self.acts_under_way())
@@ -163,6 +196,9 @@ impl Computer {
             let later = shell.frozen_until().max(scene.now + 1_000);
             scene.at(later, Event::Process(self.mount, shell.incarnation(), at));
             return None;
+        }
+        if let (Act::Sync { .. }, Some(session)) = (&act, shell.session()) {
+            self.syncs.insert(CallId(self.next_call + 1), (session, scene.evidence.journals.of(session).changes.len()));
         }
         Some(self.make_call(scene, at, act, held))
     }
@@ -220,6 +256,8 @@ impl Computer {
         };
         let process = &mut self.processes[at];
         let call = call_of(&act, process.handle_for(&act, held), process.client);
+        let skips = matches!(act, Act::Sync { .. }) && scene.plan.planted == Some(Planted::SyncDoesNotWait);
+        let call = if skips { Call::Close(Handle(0)) } else { call };
         let mistaken = self.mount == 0 && scene.plan.planted == Some(Planted::LockKindMistaken);
         self.begin(scene, at, act, held, cred, if mistaken { as_fcntl(call) } else { call })
     }
@@ -296,12 +334,20 @@ impl Computer {
             return scene.fail(format!("mount {mount} answered call {} twice", call.0));
         };
         let Some(Pending { entry, act, held }) = self.processes[at].pending.take() else { return };
+        if let (Some((session, covers)), Ok(_)) = (self.syncs.remove(&call), &outcome)
+            && !scene.evidence.journals.of(session).is_synced(covers)
+        {
+            scene.fail(format!("an fsync on mount {mount} has returned before its changes were sent"));
+        }
+        let may_report_loss = self.has_lost
+            && matches!(act, Act::Write { .. } | Act::Sync { .. } | Act::Link { .. } | Act::Rename { .. });
         // After locks were lost, EIO is allowed until all processes have closed the locked file.
         let may_have_lost_locks =
             matches!(act, Act::Lock { .. }) && (self.fenced > 0 || scene.evidence.were_locks_broken());
         if let Err(Errno::EIO) = outcome
             && self.fenced_at != scene.now
             && !may_have_lost_locks
+            && !may_report_loss
         {
             scene.fail(format!("{act:?} on mount {mount} failed with EIO, and nothing had cut it off"));
         }
@@ -337,7 +383,12 @@ impl Computer {
         history.end(entry, scene.now, saw);
         let pause = scene.plan.think_us;
         let audits = valid.is_some() && process.audits();
-        let pause = if audits { 100 } else { scene.rng.range(pause / 10, pause * 2) };
+        // Bursts of calls fill the journal.
+        let pause = if audits || scene.plan.ahead && scene.rng.one_in(2) {
+            100
+        } else {
+            scene.rng.range(pause / 10, pause * 2)
+        };
         scene.after(pause, Event::Process(self.mount, shell.incarnation(), at));
     }
 }

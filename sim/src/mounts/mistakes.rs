@@ -1,8 +1,9 @@
 //! The mistakes that a mount's shell makes on purpose with the messages between its machine and the node.
 
 use crate::planted::Planted;
+use crate::scene::Scene;
 use baton_core::meta::ops::WriteAt;
-use baton_core::meta::{Answer, Op};
+use baton_core::meta::{Answer, Op, Terms};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
 use baton_core::types::SessionId;
 
@@ -11,6 +12,9 @@ pub(super) struct Mistakes {
     twice: Twice,
     /// An answer with facts that is delayed on its way to the machine.
     late: Option<ToMount>,
+    /// The last terms that the mount has got, and when it was first told that its session had ended.
+    terms: Terms,
+    gone: Option<u64>,
 }
 
 /// The numbers that [`Planted::CommandTwice`] has changed.
@@ -30,7 +34,7 @@ pub(super) enum Heard {
 }
 
 impl Mistakes {
-    pub(super) fn hear(&mut self, planted: Planted, message: ToMount) -> Heard {
+    pub(super) fn hear(&mut self, scene: &mut Scene, planted: Planted, message: ToMount) -> Heard {
         let message = match (planted, message) {
             (Planted::CommandTwice, message) => self.twice.hear(message),
             (Planted::LockBeforeItsTurn, ToMount::Replies(replies)) => {
@@ -42,8 +46,8 @@ impl Mistakes {
             }
             // Answer the recall, but keep the copies.
             (Planted::RecallUnheeded, ToMount::Recall(objects)) => return Heard::Answer(ToNode::Returned(objects)),
-            (Planted::LongLease, ToMount::Lease { sent, lasts, date }) => {
-                ToMount::Lease { sent, lasts: lasts * 5, date }
+            (Planted::LongLease, ToMount::Lease { sent, lasts, date, delegates }) => {
+                ToMount::Lease { sent, lasts: lasts * 5, date, delegates }
             }
             (Planted::LateFacts, message) => {
                 // Hold the answer back until the next message has overtaken it.
@@ -57,13 +61,71 @@ impl Mistakes {
             (Planted::ForgottenOpen, ToMount::WhoHolds { round, .. }) => {
                 return Heard::Answer(ToNode::Holds { round, inos: Vec::new() });
             }
+            (
+                Planted::LongDelegationLease | Planted::FencedKeepsRecords,
+                ToMount::Answer { id, reply: Reply::Done(Answer::Terms(mut terms)), facts },
+            ) => {
+                if planted == Planted::LongDelegationLease {
+                    terms.lasts *= 20;
+                } else if terms == Terms::default() {
+                    terms = self.terms;
+                }
+                self.terms = terms;
+                ToMount::Answer { id, reply: Reply::Done(Answer::Terms(terms)), facts }
+            }
+            (Planted::FencedKeepsRecords, ToMount::Gone { .. })
+                if scene.now < *self.gone.get_or_insert(scene.now) + 8_000_000 =>
+            {
+                return Heard::PassOn(Vec::new());
+            }
+            (Planted::DelegatedDespiteCopies, ToMount::Recall(objects))
+                if objects.iter().all(|object| scene.evidence.delegating.contains(&object.ino())) =>
+            {
+                scene.evidence.delegating.clear();
+                return Heard::Answer(ToNode::Returned(objects));
+            }
+            (Planted::NumbersUsedTwice, ToMount::Replies(mut replies)) => {
+                for (_, reply) in &mut replies {
+                    if let Reply::Done(Answer::Reserved(first)) = reply {
+                        *first = *scene.evidence.reserved.get_or_insert(*first);
+                    }
+                }
+                ToMount::Replies(replies)
+            }
             (_, message) => message,
         };
         Heard::PassOn(vec![message])
     }
 
-    pub(super) fn say(&mut self, planted: Planted, message: ToNode) -> ToNode {
-        if planted == Planted::CommandTwice { self.twice.say(message) } else { message }
+    pub(super) fn say(&mut self, scene: &mut Scene, planted: Planted, mut message: ToNode) -> ToNode {
+        let ToNode::Commands(commands) = &mut message else { return message };
+        match planted {
+            Planted::CommandTwice => return self.twice.say(message),
+            Planted::ReturnOvertakes => overtake(commands, |_, later| matches!(later, Op::Return(_))),
+            Planted::NameOvertakesBytes => {
+                overtake(commands, |earlier, later| matches!(earlier, Op::Write(_)) && !later.names().is_empty())
+            }
+            Planted::DelegatedDespiteCopies => {
+                if let Some(Command { op: Op::Delegate(take), .. }) = commands.last() {
+                    scene.evidence.delegating = take.inos.clone();
+                }
+            }
+            _ => {}
+        }
+        message
+    }
+}
+
+/// Swaps a change that was made ahead with the command after it, which no program waits for either.
+fn overtake(commands: &mut [Command], which: impl Fn(&Op, &Op) -> bool) {
+    for at in 1..commands.len() {
+        if let [earlier, later] = &mut commands[at - 1..=at]
+            && let (Op::Replay(_), Op::Replay(_) | Op::Return(_)) = (&earlier.op, &later.op)
+            && which(earlier.op.plain(), later.op.plain())
+        {
+            std::mem::swap(&mut earlier.op, &mut later.op);
+            std::mem::swap(&mut earlier.cred, &mut later.cred);
+        }
     }
 }
 

@@ -78,7 +78,8 @@ impl Mount {
     pub(crate) fn tick(&mut self, scene: &mut Scene, incarnation: Incarnation) {
         if self.is_still(incarnation) {
             self.step(scene, Input::Tick);
-            self.shell.lose_patience(scene, self.computer.waits());
+            let has_journal = self.shell.machine().is_some_and(|machine| !machine.is_settled());
+            self.shell.lose_patience(scene, self.computer.waits() || has_journal);
             scene.after(self.shell.clock().lasts(TICK_US), Event::MountTick(self.number, incarnation));
         }
     }
@@ -163,12 +164,14 @@ impl Mount {
     }
 
     fn step(&mut self, scene: &mut Scene, input: Input) {
+        let session = self.session();
         for output in self.shell.step(scene, input) {
-            self.carry_out(scene, output);
+            self.carry_out(scene, session, output);
         }
     }
 
-    fn carry_out(&mut self, scene: &mut Scene, output: Output) {
+    /// Carries out an output of a step that began in this session.
+    fn carry_out(&mut self, scene: &mut Scene, session: Option<SessionId>, output: Output) {
         let (mount, incarnation) = (self.number, self.shell.incarnation());
         match output {
             Output::Respond { call, outcome, valid } if valid == Valid::default() => {
@@ -205,8 +208,9 @@ impl Mount {
             }
             Output::Slow(_) => scene.count("slow call"),
             Output::LocksBroken { .. } => scene.count("told of broken locks"),
-            Output::Fenced { lost, .. } => {
-                self.computer.fenced(scene);
+            Output::Ahead(call) => self.computer.worked_ahead(scene, session.unwrap_or_default(), call),
+            Output::Fenced { lost, unsaved, .. } => {
+                self.computer.fenced(scene, unsaved);
                 scene.count("fenced");
                 scene.note(|| format!("mount {mount} was fenced and lost {lost} calls"));
             }

@@ -4,7 +4,7 @@ use super::mistakes::{Heard, Mistakes};
 use crate::clock::Clock;
 use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
-use baton_core::mount::{Caching, Config, Forget, Input, MountMachine, Output, Patience};
+use baton_core::mount::{Caching, Config, Durable, Forget, Input, MountMachine, Output, Patience};
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::SessionId;
 
@@ -50,6 +50,9 @@ impl Shell {
         if nonce.is_multiple_of(4) {
             // This cache has room for a few files only, so copies go back all the time.
             machine.set_caching(Caching { bytes: 6_000, ..Caching::default() });
+        }
+        if scene.plan.ahead && !nonce.is_multiple_of(7) {
+            machine.set_durable(Durable::Fsync);
         }
         self.incarnation += 1;
         self.frozen_until = 0;
@@ -118,8 +121,11 @@ impl Shell {
 
     pub(super) fn send(&mut self, scene: &mut Scene, message: ToNode) {
         let Some(stream) = self.stream else { return };
+        if let ToNode::Commands(commands) = &message {
+            commands.iter().for_each(|command| scene.evidence.journals.sent(command));
+        }
         let message = match scene.plan.planted {
-            Some(planted) => self.mistakes.say(planted, message),
+            Some(planted) => self.mistakes.say(scene, planted, message),
             None => message,
         };
         scene.send_to_node(stream, message);
@@ -133,11 +139,12 @@ impl Shell {
         self.heard = scene.now;
         match &message {
             ToMount::Answer { facts, .. } if !facts.is_empty() => scene.count("copies given"),
+            ToMount::Reclaim(_) => scene.count("delegations recalled"),
             ToMount::Recall(_) => scene.count("copies recalled"),
             _ => {}
         }
         let Some(planted) = scene.plan.planted else { return vec![message] };
-        match self.mistakes.hear(planted, message) {
+        match self.mistakes.hear(scene, planted, message) {
             Heard::PassOn(messages) => messages,
             Heard::Answer(answer) => {
                 self.send(scene, answer);

@@ -4,6 +4,7 @@ use super::Nodes;
 use crate::planted::Planted;
 use crate::scene::{Address, Event, Fault, Incarnation, Scene};
 use baton_core::limits::{OPERATION_KEYS_MAX, STEP_KEYS_MAX};
+use baton_core::meta::ops::GetStatFs;
 use baton_core::meta::{Query, Step, Stop, Txn};
 use baton_core::node::{Conn, Input, NodeMachine, Now, Output};
 use baton_core::protocol::ToPeer;
@@ -80,6 +81,12 @@ impl Nodes {
                 scene.after(delay, Event::MemberDone(node, incarnation));
             }
             Output::Cluster(_) => {}
+            Output::SessionEnded { session, last } => {
+                _ = scene.evidence.journals.of(session).end.get_or_insert((scene.now, last))
+            }
+            Output::Mispredicted { session, what, reply } => {
+                scene.fail(format!("session {session} has mispredicted a {what}: {reply:?}"))
+            }
             Output::AccessChanged { request, entry, outcome } => {
                 if request > 0 && outcome.is_ok() && scene.evidence.guest_removed(GuestId(request), entry) {
                     scene.count("guest removed");
@@ -189,13 +196,18 @@ impl Nodes {
         if !self.all[node].is_still(incarnation) {
             return;
         }
-        if let (Some(Planted::StaleReader), ToNode::Ask { id, cred, query, .. }) = (scene.plan.planted, &message)
+        if let ToNode::Ask { id, cred, query, .. } = &message
+            && self.answers_blindly(scene, node, query)
             && let Some(reply) = self.answer_from_own_state(node, cred, query)
         {
             return scene.send_to_mount(node, stream, ToMount::Answer { id: *id, reply, facts: Vec::new() });
         }
         if let (Some(Planted::LeaseOfAnybody), ToNode::Renew { sent }) = (scene.plan.planted, &message) {
-            scene.send_to_mount(node, stream, ToMount::Lease { sent: *sent, lasts: 600_000, date: Stamp::default() });
+            scene.send_to_mount(
+                node,
+                stream,
+                ToMount::Lease { sent: *sent, lasts: 600_000, date: Stamp::default(), delegates: false },
+            );
         }
         self.all[node].give(scene, Input::Mount { conn: Conn(stream), message });
     }
@@ -205,6 +217,21 @@ impl Nodes {
             && self.all[gone.node].incarnation == gone.node_incarnation
         {
             self.all[gone.node].give(scene, Input::MountLost(Conn(stream)));
+        }
+    }
+
+    /// Whether a planted mistake has the node answer a question without its machine.
+    fn answers_blindly(&self, scene: &Scene, node: usize, query: &Query) -> bool {
+        let sim = &self.all[node];
+        let (Some(planted), Some(machine)) = (scene.plan.planted, &sim.machine) else { return false };
+        let can_answer =
+            |query: &Query| machine.reader().ask(|| sim.clock.mono(scene.now), &Cred::ROOT, query).is_some();
+        let is_delegated = || query.subject().is_some() && can_answer(&GetStatFs {}.into()) && !can_answer(query);
+        match planted {
+            Planted::StaleReader => true,
+            Planted::ReaderIgnoresHolder => is_delegated(),
+            Planted::LeaderForgetsHolders => is_delegated() && machine.status().term > 1,
+            _ => false,
         }
     }
 

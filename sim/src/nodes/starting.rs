@@ -9,6 +9,7 @@ use crate::planted::Planted;
 use crate::scene::{Event, Scene};
 use baton_core::meta::RunSizes;
 use baton_core::node::{Config, NodeMachine, Topology, Unfit};
+use baton_core::protocol::DELEGATES;
 use baton_core::types::{ClusterId, Members, NodeId, Owner, Services};
 use baton_core::upkeep::MergeRule;
 
@@ -32,7 +33,8 @@ impl Nodes {
     /// Adds a node with an empty disk, which is not started yet.
     pub(super) fn add(&mut self, scene: &mut Scene, members: Members) {
         let clock = Clock::new(&mut scene.rng, scene.now);
-        let (seed, build) = (scene.rng.next(), Build::new(self.newest_build()));
+        let oldest = if scene.plan.ahead { DELEGATES } else { 0 };
+        let (seed, build) = (scene.rng.next(), Build::new(self.newest_build().max(oldest)));
         self.all.push(Node::new(self.all.len(), clock, seed, build, members));
     }
 

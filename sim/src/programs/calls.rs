@@ -32,6 +32,20 @@ pub(crate) fn is_for_anyone(act: &Act) -> bool {
     )
 }
 
+/// Returns the act that shows the effect of a change.
+pub(crate) fn look_at(change: &Act) -> Option<Act> {
+    Some(match *change {
+        Act::Write { ino, .. } | Act::Truncate { ino, .. } => Act::Stat { ino },
+        Act::Chmod { ino, .. } => Act::Mode { ino },
+        Act::Create { dir, name, .. } | Act::Mkdir { dir, name } | Act::Unlink { dir, name } => {
+            Act::Lookup { dir, name }
+        }
+        Act::Rename { dir, name, .. } => Act::Unlink { dir, name },
+        Act::Link { dir, .. } | Act::Symlink { dir, .. } | Act::Rmdir { dir, .. } => Act::List { dir },
+        _ => return None,
+    })
+}
+
 fn bytes_of(lock: LockId) -> (u64, u64) {
     let start = u64::from(lock.range) * 10;
     if lock.kind == LockKind::Flock { (0, u64::MAX) } else { (start, start + 9) }
@@ -102,6 +116,7 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, client: u64) -> Call {
         Act::Chmod { ino, mode } => op(SetAttr { ino, mode: Some(mode), ..SET_NOTHING }.into()),
         Act::Chown { ino, uid } => op(SetAttr { ino, uid: Some(uid), ..SET_NOTHING }.into()),
         Act::Open { ino, write } => Call::Open { ino, read: true, write, exec: false },
+        Act::Sync { ino } => Call::Sync { ino },
         Act::Release => Call::Release(handle.unwrap_or(Handle(0))),
         Act::Lock { lock, exclusive, wait } => {
             let ((start, end), kind) = (bytes_of(lock), lock.kind);

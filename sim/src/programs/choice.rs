@@ -3,7 +3,7 @@
 use super::process::{Held, Process};
 use crate::check::{Act, LockId, NameId};
 use crate::kernel::{PAGE, PageRead};
-use crate::names::NAMES;
+use crate::names::{LOG, NAMES};
 use crate::rng::Rng;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::RenameHow;
@@ -27,6 +27,42 @@ impl Process {
         let len = rng.range(1, PAGE - start + 1);
         let mapped = !held.cached || rng.one_in(2);
         Some((PageRead { ino: held.ino, offset: number * PAGE + start, len, mapped, fills: false }, Some(held)))
+    }
+
+    /// Chooses the next act in the mount's home directory, where delegations last and journals grow.
+    pub(crate) fn next_act_at_home(&mut self, rng: &mut Rng, mount: usize) -> (Act, Option<Held>) {
+        if self.home.is_empty() && self.script.is_empty() {
+            let (dir, name) = (Ino::ROOT, LOG + 1 + mount as NameId);
+            self.script.extend([Act::Mkdir { dir, name }, Act::Lookup { dir, name }]);
+        }
+        if !self.script.is_empty() || !self.locked.is_empty() {
+            return self.next_act(rng);
+        }
+        match (rng.below(32), self.open.last().copied()) {
+            (0, Some(held)) => return (Act::Sync { ino: held.ino }, Some(held)),
+            (1..=3, Some(Held { ino, .. })) => {
+                for _ in 0..3 {
+                    let longest = if rng.one_in(20) { 70_000 } else { 500 };
+                    self.script.push_back(Act::Write { ino, at: None, len: rng.range(1, longest), id: rng.next() });
+                }
+            }
+            (4, _) if rng.one_in(4) => {
+                self.script.extend((0..12).map(|name| Act::Unlink { dir: self.home[0], name: name % NAMES as NameId }))
+            }
+            _ => {}
+        }
+        let all = (std::mem::replace(&mut self.dirs, self.home.clone()), self.log.take());
+        let next = loop {
+            match self.next_act(rng) {
+                (Act::Lock { .. }, _) => {}
+                next => break next,
+            }
+        };
+        (self.dirs, self.log) = all;
+        if self.script.front() == Some(&next.0) {
+            self.script.truncate(1);
+        }
+        next
     }
 
     pub(crate) fn next_act(&mut self, rng: &mut Rng) -> (Act, Option<Held>) {

@@ -7,5 +7,5 @@ mod calls;
 mod choice;
 mod process;
 
-pub(crate) use calls::{as_fcntl, call_of, is_for_anyone, saw};
+pub(crate) use calls::{as_fcntl, call_of, is_for_anyone, look_at, saw};
 pub(crate) use process::{Held, Pending, Process};

@@ -51,6 +51,8 @@ pub(crate) struct Process {
     pub(super) open: Vec<Held>,
     pub(super) known: Vec<Ino>,
     pub(super) dirs: Vec<Ino>,
+    /// The home directory of the process's mount, and the newest directories in it.
+    pub(super) home: Vec<Ino>,
     pub(super) log: Option<Ino>,
     /// The root, opened to be locked, and the locks held there.
     pub(super) lock_file: Option<Handle>,
@@ -72,6 +74,7 @@ impl Process {
             open: Vec::new(),
             known: Vec::new(),
             dirs: vec![Ino::ROOT],
+            home: Vec::new(),
             log: None,
             lock_file: None,
             locked: Vec::new(),
@@ -155,7 +158,14 @@ impl Process {
         match (act, saw) {
             (Act::Create { name: LOG, .. }, Saw::Object(ino)) => self.log = Some(*ino),
             (Act::Create { name: LOG, .. }, _) => self.script.push_front(act.clone()),
-            (Act::Mkdir { .. }, Saw::Object(ino)) => remember(&mut self.dirs, *ino),
+            (Act::Lookup { name, .. }, Saw::Object(ino)) if *name > LOG => self.home = vec![*ino],
+            (Act::Mkdir { dir, .. }, Saw::Object(ino)) => {
+                remember(&mut self.dirs, *ino);
+                if self.home.contains(dir) {
+                    self.home.insert(1, *ino);
+                    self.home.truncate(3);
+                }
+            }
             (Act::Lookup { .. }, Saw::Object(ino)) => remember(&mut self.known, *ino),
             (Act::List { .. }, Saw::Listing(_)) if self.audits => {}
             (Act::Lock { lock, .. }, Saw::Done) if !self.locked.contains(lock) => self.locked.push(*lock),

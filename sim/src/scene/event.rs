@@ -92,6 +92,8 @@ pub(crate) enum Fault {
     Strike,
     Restart(usize),
     RestartMount(usize),
+    /// Strikes a mount that has just made a change ahead.
+    WhileAhead(usize),
     /// All cuts are repaired.
     Mend,
     /// The network works normally again.

@@ -1,15 +1,22 @@
 //! The observations of nodes and programs, which must be consistent with each other.
 
+use super::journals::Journals;
 use crate::check::{Act, History, Saw};
 use baton_core::meta::Answer;
 use baton_core::meta::changes::{Applied, Change};
 use baton_core::session::Reply;
-use baton_core::types::{GuestId, SessionId};
+use baton_core::types::{GuestId, Ino, SessionId};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(crate) struct Evidence {
     pub(crate) history: History,
+    pub(crate) journals: Journals,
+    /// A look at something that this mount has just changed ahead. The next idle program of another mount takes it.
+    pub(crate) news: Option<(usize, Act)>,
+    /// The objects that a mount has asked for last, and the first reserved number; for planted mistakes.
+    pub(crate) delegating: Vec<Ino>,
+    pub(crate) reserved: Option<Ino>,
     /// For each order to break locks, whether it was applied.
     orders: Vec<bool>,
     /// The entries that removed guests.

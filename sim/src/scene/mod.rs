@@ -6,6 +6,7 @@
 mod event;
 mod evidence;
 mod future;
+mod journals;
 mod network;
 mod streams;
 mod trace;

@@ -52,6 +52,7 @@ fn weigh_to_peer(message: &ToPeer) -> u64 {
         ToPeer::Hello { fresh, member, reply, last, .. } => {
             (2, u64::from(*fresh) + 2 * u64::from(*member) + 4 * u64::from(*reply) + 8 * last)
         }
+        ToPeer::Reclaim { session, inos } => (40, session.0 ^ (inos.len() as u64) << 32),
         ToPeer::Beat { term, sent } => (3, term ^ sent << 8),
         ToPeer::Promise { term, sent, .. } => (4, term ^ sent << 8),
         ToPeer::Commands(commands) => (5, commands.iter().map(|c| c.number ^ c.session.0 << 32).sum::<u64>()),
@@ -113,6 +114,7 @@ fn weigh_to_mount(message: &ToMount) -> u64 {
         ToMount::LockCame { ticket } => 7 + (ticket << 4),
         ToMount::Lease { sent, lasts, .. } => 8 + ((sent ^ lasts << 20) << 4),
         ToMount::LocksBroken { ino } => 10 + (ino.0 << 4),
+        ToMount::Reclaim(inos) => 15 + ((inos.len() as u64) << 4),
         ToMount::Recall(objects) => 9 + ((objects.len() as u64) << 4),
     }
 }

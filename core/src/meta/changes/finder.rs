@@ -31,6 +31,8 @@ impl Finder {
                     self.name(state, (dir, name), changed, &mut found)?;
                 }
             }
+            Op::Replay(_) | Op::Forward(_) => return self.find(state, op.plain(), changed),
+            Op::Reserve(_) | Op::Delegate(_) | Op::Return(_) => {}
             Op::Rename(op) => self.rename(state, op, changed, &mut found)?,
             Op::SetAttr(op) => self.object(state, op.ino, changed, false, &mut found)?,
             Op::Write(op) => self.object(state, op.ino, changed, false, &mut found)?,

@@ -38,7 +38,7 @@ mod tests;
 
 pub(super) use layers::spans;
 pub(super) use range::{allocate, cut, end_of, truncate, zero};
-pub(super) use settle::{is_crowded, settle};
+pub(crate) use settle::{is_crowded, settle};
 pub use slices::SliceRef;
 pub(super) use slices::{check_slice, slice_info};
 pub(super) use span::{FAR, Span};

@@ -1,4 +1,3 @@
-use crate::limits::INLINE_WRITE_MAX;
 use crate::meta::content::{self, SliceRef};
 use crate::meta::{Answer, Run, Step, Store, Txn};
 use crate::meta::{locks, privileges};
@@ -55,7 +54,7 @@ impl Step for Write {
             content::truncate(txn, self.ino, &mut inode, 0)?;
         }
         match &self.data {
-            WriteData::Inline(_) if len > INLINE_WRITE_MAX as u64 => return Err(Errno::EINVAL.into()),
+            WriteData::Inline(_) if len > txn.inline_max as u64 => return Err(Errno::EINVAL.into()),
             WriteData::Inline(bytes) if bytes.is_empty() => {}
             WriteData::Inline(bytes) => content::write_inline(txn, self.ino, &mut inode, offset, bytes)?,
             WriteData::Slice(slice) => {

@@ -28,8 +28,8 @@ pub(crate) fn run(call: &Call, flow: &mut Flow<'_>) -> Step<End> {
         Call::Create(create) => End::Opened(make(flow, create)?),
         Call::Read { ino, offset, len, .. } => End::Done(Done::Data(read(flow, *ino, *offset, *len)?)),
         Call::Write { ino, at, data, kill_suid, .. } => End::Done(write(flow, *ino, *at, data, *kill_suid)?),
-        // Writes went through before they returned.
-        Call::Sync { .. } | Call::Release(_) => End::Done(Done::Nothing),
+        Call::Sync { .. } | Call::Close(_) => flow.commit().map(|()| End::Done(Done::Nothing))?,
+        Call::Release(_) => End::Done(Done::Nothing),
         &Call::Lock { ino, owner, kind, pid, start, end, exclusive, wait, .. } => {
             let ticket = wait.then_some(flow.call.0);
             End::Done(lock(flow, Lock { ino, owner, kind, pid, start, end, exclusive, ticket })?)

@@ -2,6 +2,7 @@
 
 use super::CallId;
 use crate::meta::locks::LockOwner;
+use crate::meta::ops::GetAttr;
 use crate::meta::{Answer, Op, Query};
 use crate::mount::io::SlicePart;
 use crate::session::Reply;
@@ -15,6 +16,8 @@ pub(crate) enum Want {
     Do(Op),
     Put(Bytes),
     Get(Vec<SlicePart>),
+    /// The commit of all changes that the mount has made ahead.
+    Commit,
     /// A lock for which the call waits in the queue.
     Grant {
         ino: Ino,
@@ -89,11 +92,18 @@ impl<'k> Flow<'k> {
     pub(super) fn act(&mut self, op: impl Into<Op>) -> Step<Answer> {
         let op = op.into();
         loop {
-            let answer = self.reply(|| Want::Do(op.clone()))?;
-            if answer != Answer::Unfinished {
-                return Ok(answer);
+            match self.reply(|| Want::Do(op.clone()))? {
+                Answer::Unfinished => {}
+                // The answer comes when the object was returned.
+                Answer::Delegated(ino) => _ = self.next(|| Want::Ask(GetAttr { ino }.into()))?,
+                answer => return Ok(answer),
             }
         }
+    }
+
+    /// Waits until all earlier changes are durable.
+    pub(super) fn commit(&mut self) -> Step<()> {
+        self.reply(|| Want::Commit).map(drop)
     }
 
     /// Stores bytes as a slice.

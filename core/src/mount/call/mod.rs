@@ -9,7 +9,7 @@ pub(super) use flow::Want;
 pub(super) use progress::{Next, Running};
 
 use crate::meta::locks::LockKind;
-use crate::meta::ops::{CancelLock, Create, Fallocate, WriteAt};
+use crate::meta::ops::{CancelLock, Create, WriteAt};
 use crate::meta::{Answer, Op, Query};
 use crate::types::{Attr, Ino, Object};
 use bytes::Bytes;
@@ -56,6 +56,9 @@ pub enum Call {
     Sync {
         ino: Ino,
     },
+    /// A program closes a descriptor of an open file, and may get an error.
+    Close(Handle),
+    /// The last descriptor of an open file is gone.
     Release(Handle),
     /// Locks a range through an open file, and waits for it if it is told to.
     Lock {
@@ -99,6 +102,7 @@ impl Call {
             Call::Read { .. } => "Read",
             Call::Write { .. } => "Write",
             Call::Sync { .. } => "Sync",
+            Call::Close(_) => "Close",
             Call::Release(_) => "Release",
             Call::Lock { .. } => "Lock",
             Call::Unlock { .. } => "Unlock",
@@ -118,7 +122,7 @@ impl Call {
             Call::Ask(query) => query.about().map(|object| match object {
                 Object::Whole(ino) | Object::Rights(ino) | Object::Entry(ino, _) => ino,
             }),
-            Call::Release(_) => None,
+            Call::Close(_) | Call::Release(_) => None,
         }
     }
 
@@ -155,11 +159,8 @@ impl Call {
     /// Returns the object whose bytes the call changes or locks.
     pub(super) fn relies_on_locks(&self) -> Option<Ino> {
         match self {
-            Call::Write { ino, .. } | Call::Lock { ino, .. } | Call::Do(Op::Fallocate(Fallocate { ino, .. })) => {
-                Some(*ino)
-            }
-            Call::Do(Op::CopyRange(copy)) => Some(copy.to),
-            Call::Do(Op::SetAttr(set)) if set.size.is_some() => Some(set.ino),
+            Call::Write { ino, .. } | Call::Lock { ino, .. } => Some(*ino),
+            Call::Do(op) => op.changes_bytes_of(),
             _ => None,
         }
     }
@@ -215,4 +216,13 @@ pub enum Done {
         attr: Attr,
     },
     Nothing,
+}
+
+impl Done {
+    pub(super) fn attr(&self) -> Option<&Attr> {
+        match self {
+            Done::Answer(Answer::Attr(attr)) | Done::Opened { attr, .. } | Done::Written { attr, .. } => Some(attr),
+            _ => None,
+        }
+    }
 }

@@ -2,8 +2,9 @@
 
 use super::code::{End, run};
 use super::flow::{Flow, Got, Halt, Want};
-use super::{Call, CallId};
+use super::{Call, CallId, Done};
 use crate::meta::locks::InTheWay;
+use crate::meta::ops::{Write, WriteData};
 use crate::meta::{Answer, Op, Query};
 use crate::mount::io::SliceFault;
 use crate::session::Reply;
@@ -116,8 +117,8 @@ impl Running {
     pub(crate) fn answered(&mut self, reply: Reply, under_copies: bool, now: u64) -> Next {
         self.under_copies = under_copies;
         let reply = self.one_page(reply);
-        if under_copies && self.known.is_empty() {
-            self.known_since = now;
+        if under_copies {
+            self.is_covered(now);
         }
         self.replied(reply, now)
     }
@@ -169,6 +170,10 @@ impl Running {
         if why == Errno::EINTR && self.gave_up { Errno::ETIMEDOUT } else { why }
     }
 
+    pub(crate) fn only_reads(&self) -> bool {
+        matches!(self.call, Call::Ask(_) | Call::Open { .. } | Call::Read { .. } | Call::GetLock { .. })
+    }
+
     pub(crate) fn waits_for_grant(&self) -> bool {
         matches!(self.want, Some(Want::Grant { .. }))
     }
@@ -176,6 +181,35 @@ impl Running {
     /// Ends the wait for a lock. A command that was sent is applied all the same.
     pub(crate) fn interrupted(&mut self) -> Next {
         if self.waits_for_grant() { self.got(Got::Interrupted) } else { Next::Wait }
+    }
+
+    /// Returns the change that the call is about to make. For a long write, this has the bytes that are not stored yet.
+    pub(crate) fn change(&self) -> Option<Op> {
+        match (&self.want, &self.call) {
+            (Some(Want::Put(bytes)), &Call::Write { ino, at, ref data, kill_suid, .. })
+                if bytes.len() == data.len() && self.slice.is_none() =>
+            {
+                Some(Write { ino, at, data: WriteData::Inline(data.clone()), kill_suid }.into())
+            }
+            _ => self.command().cloned(),
+        }
+    }
+
+    /// Takes the answer to a change that the mount has made by itself.
+    pub(crate) fn changed(&mut self, answer: Answer) -> Next {
+        match (&self.want, answer) {
+            (Some(Want::Put(bytes)), Answer::Written { offset, attr }) => {
+                Next::End(Ok(End::Done(Done::Written { offset, len: bytes.len() as u64, attr })))
+            }
+            (_, answer) => self.got(Got::Reply(Reply::Done(answer))),
+        }
+    }
+
+    /// Notes that the call's next question is covered by a copy that the mount has now.
+    pub(crate) fn is_covered(&mut self, now: u64) {
+        if self.known.is_empty() {
+            self.known_since = now;
+        }
     }
 
     /// Returns the command that the call needs.
@@ -258,8 +292,7 @@ impl Running {
 
     /// Has the slice that is being stored stored anew, under the new session's name.
     pub(crate) fn store_anew(&mut self, now: u64) {
-        if matches!(self.want, Some(Want::Put(_))) {
-            self.slice = None;
+        if self.slice.take().is_some() {
             self.lost_at = Some(now);
         }
     }

@@ -2,26 +2,35 @@
 
 use super::held::Held;
 use crate::meta::ops::ReadDir;
-use crate::meta::{Answer, Fault, Key, Query, Record, Step, Stop, Store, Txn, Value};
+use crate::meta::{Answer, Fault, Key, Query, Record, Step, Stop, Store, Txn, Value, object_of};
+use crate::mount::records::Records;
 use crate::session::Reply;
-use crate::types::{Cred, Object, Stamp};
+use crate::types::{Cred, Errno, Object, Stamp};
 use std::collections::BTreeMap;
 
-/// The records as a store that knows only what was read for the same question.
-struct Records<'c> {
+/// A store that knows the delegated objects, and of others only what was read for the same question.
+struct Known<'c> {
     held: &'c BTreeMap<Object, Held>,
+    own: &'c Records,
     query: &'c Query,
 }
 
-impl Records<'_> {
+impl Known<'_> {
+    fn is_own(&self, key: &Key) -> bool {
+        !self.own.is_empty() && object_of(key).is_some_and(|object| self.own.holds(object.ino()))
+    }
+
     fn of(&self, key: &Key) -> &[Record] {
         let held = self.query.object_of(key).and_then(|object| self.held.get(&object));
         held.map_or(&[], Held::records)
     }
 }
 
-impl Store for Records<'_> {
+impl Store for Known<'_> {
     fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
+        if self.is_own(key) {
+            return self.own.get(key);
+        }
         let find = |record: &Record| match record {
             Record::Value(k, value) if k == key => Some(value.clone()),
             _ => None,
@@ -31,6 +40,9 @@ impl Store for Records<'_> {
 
     /// A record of a longer range also answers for a part of it.
     fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
+        if self.is_own(from) {
+            return self.own.range(from, to, max);
+        }
         let find = |record: &Record| {
             let (rest, is_all) = rest_of(record, from, to)?;
             (is_all || rest.len() >= max).then(|| rest[..rest.len().min(max)].to_vec())
@@ -58,19 +70,23 @@ fn shorter(held: &BTreeMap<Object, Held>, query: &Query) -> Option<Query> {
 }
 
 /// Answers a question if the copies have everything that the answer rests on.
-pub(super) fn answer(held: &BTreeMap<Object, Held>, cred: &Cred, query: &Query) -> Option<Reply> {
+pub(super) fn answer(held: &BTreeMap<Object, Held>, own: &Records, cred: &Cred, query: &Query) -> Option<Reply> {
     let shorter = shorter(held, query);
     let query = shorter.as_ref().unwrap_or(query);
-    let records = Records { held, query };
+    let records = Known { held, own, query };
     let mut txn = Txn::new(&records, Stamp::default());
     match query.run(&mut txn, cred) {
         // The kernel may not keep the name yet. The node may give the copy that this takes.
         Ok(Answer::Attr(found))
-            if matches!(query, Query::Lookup(_)) && !held.contains_key(&Object::Rights(found.ino)) =>
+            if matches!(query, Query::Lookup(_))
+                && !own.holds(found.ino)
+                && !held.contains_key(&Object::Rights(found.ino)) =>
         {
             None
         }
         Ok(answer) => Some(Reply::Done(answer)),
+        // Only the leader knows which files without a name may still be opened.
+        Err(Stop::Errno(Errno::ESTALE)) if query.subject().is_some_and(|ino| own.holds(ino)) => None,
         Err(Stop::Errno(errno)) => Some(Reply::Failed(errno)),
         Err(Stop::NeedGroups) => Some(Reply::NeedGroups),
         Err(Stop::Fault(_)) => None,
@@ -105,7 +121,9 @@ mod tests {
         (0..10).for_each(|number| _ = world.file(&format!("f{number}")));
         let held = copies_for(&world, &page(Cookie(0), 7));
         let (mut after, mut pages) = (Cookie(0), Vec::new());
-        while let Some(Reply::Done(Answer::Listing { entries, end })) = answer(&held, &Cred::ROOT, &page(after, 3)) {
+        while let Some(Reply::Done(Answer::Listing { entries, end })) =
+            answer(&held, &Records::default(), &Cred::ROOT, &page(after, 3))
+        {
             assert!(!end, "three more entries are not known here");
             after = entries.last().unwrap().cookie;
             pages.push(entries.into_iter().map(|entry| entry.name.to_string()).collect::<Vec<_>>());
@@ -113,7 +131,9 @@ mod tests {
         // The last entry that is known only shows that there are more.
         assert_eq!(pages, [vec!["f9", "f8", "f7"], vec!["f6", "f5", "f4"], vec!["f3"]]);
         let held = copies_for(&world, &page(after, 7));
-        let Some(Reply::Done(Answer::Listing { entries, end })) = answer(&held, &Cred::ROOT, &page(after, 5)) else {
+        let Some(Reply::Done(Answer::Listing { entries, end })) =
+            answer(&held, &Records::default(), &Cred::ROOT, &page(after, 5))
+        else {
             panic!("the rest is known");
         };
         assert_eq!((entries.len(), end), (3, true));

@@ -1,6 +1,6 @@
 //! The copy of one object: its records, and the kernel's knowledge that rests on them.
 
-use crate::meta::{Record, Value};
+use crate::meta::{Entry, Record, Value};
 use crate::types::{Ino, Object};
 
 /// The most records that are kept of one object.
@@ -14,6 +14,8 @@ pub(crate) struct Held {
     pub(crate) since: u64,
     pub(super) used: u64,
     pub(crate) kernel: Known,
+    /// Whether the mount gave itself this copy of a delegated object, so that no node lists it.
+    pub(crate) is_own: bool,
 }
 
 /// The times for which the kernel may know something of an object.
@@ -40,6 +42,10 @@ impl Known {
 impl Held {
     pub(super) fn new(now: u64) -> Held {
         Held { since: now, used: now, ..Held::default() }
+    }
+
+    pub(super) fn own(now: u64) -> Held {
+        Held { is_own: true, ..Held::new(now) }
     }
 
     /// A copy without a record, of something that the kernel may know until then.
@@ -81,10 +87,14 @@ impl Held {
         size_of::<(Object, Held)>() * 3 / 2 + name + self.bytes
     }
 
-    /// The object that the name stands for.
+    /// Returns the object that the name stands for.
     pub(crate) fn found(&self) -> Option<Ino> {
+        self.entry().map(|entry| entry.ino)
+    }
+
+    pub(super) fn entry(&self) -> Option<&Entry> {
         self.records.iter().find_map(|record| match record {
-            Record::Value(_, Some(Value::Entry(entry))) => Some(entry.ino),
+            Record::Value(_, Some(Value::Entry(entry))) => Some(entry),
             _ => None,
         })
     }

@@ -15,6 +15,11 @@ const PAGES_US: u64 = 50_000;
 /// The shell ticks faster during this time before the end of the lease, if the kernel has pages.
 const LEASE_ENDS_US: u64 = 150_000;
 
+/// Returns until when the mount relies on a lease that it asked for at `sent`.
+pub(crate) fn lease_end(sent: u64, lasts: u64) -> u64 {
+    sent.saturating_add(lasts - lasts / CLOCK_MARGIN).saturating_sub(PAGES_US)
+}
+
 #[derive(Default)]
 pub(crate) struct Lease {
     /// The time until which copies may be used; 0 if there are none.
@@ -31,6 +36,11 @@ impl Lease {
         self.until
     }
 
+    /// Returns until when the kernel may have anything under this lease.
+    pub(crate) fn kernel_until(&self) -> u64 {
+        if self.until == 0 { 0 } else { self.until + PAGES_US }
+    }
+
     pub(crate) fn is_valid(&self, now: u64) -> bool {
         now < self.until
     }
@@ -43,9 +53,9 @@ impl Lease {
         now + LEASE_ENDS_US > self.until && self.until > 0
     }
 
-    /// Takes the answer to a renewal that was sent then.
-    pub(crate) fn came(&mut self, sent: u64, lasts: u64, now: u64) {
-        let until = sent.saturating_add(lasts - lasts / CLOCK_MARGIN).saturating_sub(PAGES_US);
+    /// Takes the answer to a renewal that was sent then. The lease ends at `latest` at the latest.
+    pub(crate) fn came(&mut self, sent: u64, lasts: u64, latest: u64, now: u64) {
+        let until = lease_end(sent, lasts).min(latest);
         if sent <= now && until > now {
             self.until = self.until.max(until);
         }
@@ -76,7 +86,7 @@ impl Lease {
     }
 
     /// Has the lease renewed for a while, so that the next answer can bring copies.
-    pub(super) fn will_be_used(&mut self, now: u64) {
+    pub(crate) fn will_be_used(&mut self, now: u64) {
         if self.active_until <= now {
             self.active_since = now;
         }

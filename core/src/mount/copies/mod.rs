@@ -21,13 +21,15 @@ mod lease;
 mod messages;
 
 pub(super) use held::Held;
+pub(super) use lease::lease_end;
 
 use super::io::{Caching, Output, Stats};
+use super::records::Records;
 use crate::limits::{COPIES_OF_MOUNT_MAX, FORGOTTEN_AT_ONCE, LISTING_MAX};
 use crate::meta::ops::ReadDir;
-use crate::meta::{Answer, Fact, Query};
+use crate::meta::{Answer, Fact, Inode, Query, Record, Value};
 use crate::session::{Reply, ToNode};
-use crate::types::{Cred, Ino, Object};
+use crate::types::{Cred, Ino, Kind, Object};
 use lease::Lease;
 use messages::Messages;
 use std::collections::{BTreeMap, btree_map};
@@ -105,6 +107,25 @@ impl Copies {
         self.held.get(entry)?.found()
     }
 
+    pub(super) fn inode(&self, ino: Ino) -> Option<&Inode> {
+        self.held.get(&Object::Whole(ino))?.records().iter().find_map(|record| match record {
+            Record::Value(_, Some(Value::Inode(inode))) => Some(inode),
+            _ => None,
+        })
+    }
+
+    /// Returns the objects of a file or directory of which there are copies.
+    pub(super) fn objects_of(&self, ino: Ino) -> impl Iterator<Item = Object> {
+        Object::all_of(ino).into_iter().flat_map(|all| self.held.range(all)).map(|(object, _)| object.clone())
+    }
+
+    /// Returns the known objects in a directory, without its subdirectories.
+    pub(super) fn files_in(&self, dir: Ino) -> impl Iterator<Item = Ino> {
+        let [.., names] = Object::all_of(dir);
+        let entries = self.held.range(names).filter_map(|(_, held)| held.entry());
+        entries.filter(|entry| entry.kind != Kind::Directory).map(|entry| entry.ino)
+    }
+
     pub(super) fn stats(&self) -> Stats {
         Stats { copies: self.held.len() as u64, ..self.stats }
     }
@@ -112,10 +133,11 @@ impl Copies {
 
 /// Answers, and the wish for copies.
 impl Copies {
-    /// Answers a question if the copies have everything that the answer rests on.
-    pub(super) fn answer(&mut self, cred: &Cred, query: &Query, now: u64) -> Option<Reply> {
+    /// Answers a question if the copies and the delegated records have everything that the answer rests on.
+    pub(super) fn answer(&mut self, own: &Records, cred: &Cred, query: &Query, now: u64) -> Option<Reply> {
         let is_held = self.lease.is_valid(now) && query.about().is_some_and(|about| self.use_copy(&about, now));
-        let reply = if is_held { answer::answer(&self.held, cred, query) } else { None };
+        let is_own = || query.subject().is_some_and(|ino| own.holds(ino));
+        let reply = if is_held || is_own() { answer::answer(&self.held, own, cred, query) } else { None };
         match reply {
             Some(_) => self.stats.answered_here += 1,
             None => self.stats.asked += 1,
@@ -183,6 +205,11 @@ impl Copies {
         self.messages.says()
     }
 
+    /// Notes that the node has heard this message, and all earlier ones.
+    pub(super) fn is_heard(&mut self, said: u64) {
+        self.messages.is_answered(said);
+    }
+
     /// Takes the facts that came with the answer to a message of this mount, but none about objects that are leaving.
     /// Returns whether they can be believed.
     pub(super) fn take(&mut self, said: u64, facts: Vec<Fact>, is_leaving: impl Fn(&Object) -> bool, now: u64) -> bool {
@@ -205,6 +232,18 @@ impl Copies {
             self.ended.next();
         }
         true
+    }
+
+    /// Gives the mount a copy of a delegated object, under which its kernel may keep it. A name needs its record.
+    pub(super) fn take_own(&mut self, object: Object, record: Option<Record>, now: u64) {
+        if !self.lease.is_valid(now) || !self.has_room() {
+            return;
+        }
+        let held = self.held.entry(object.clone()).and_modify(|held| self.bytes -= held.weight(&object));
+        let held = held.or_insert_with(|| Held::own(now));
+        held.used = now;
+        record.into_iter().for_each(|record| held.keep(record));
+        self.bytes += held.weight(&object);
     }
 
     /// Notes the copies that come ahead of the replies to this mount's commands.

@@ -24,6 +24,7 @@
 mod answers;
 mod cached;
 mod context;
+mod delegated;
 mod leaving;
 mod locations;
 mod own;

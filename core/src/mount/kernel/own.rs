@@ -13,29 +13,16 @@
 //! the reply.
 
 use super::{Context, Kernel, owners};
-use crate::meta::{Fault, Key, Op, Store, Value};
+use crate::meta::{Memory, Op};
 use crate::mount::copies::{Copies, Held};
 use crate::mount::io::Output;
 use crate::mount::session::Sent;
 use crate::types::{Ino, Object};
 
-/// An empty store. Over it, an operation shows only the objects that it names itself.
-struct Nothing;
-
-impl Store for Nothing {
-    fn get(&self, _key: &Key) -> Result<Option<Value>, Fault> {
-        Ok(None)
-    }
-
-    fn range(&self, _from: &Key, _to: &Key, _max: usize) -> Result<Vec<(Key, Value)>, Fault> {
-        Ok(Vec::new())
-    }
-}
-
 /// Returns the objects that a command changes as a whole, as far as they are known here. The flag says whether the
 /// kernel is sure to know the object, because its request names it or a name that stands for it.
 fn changes(op: &Op, copies: &Copies) -> Vec<(Ino, bool)> {
-    let touched = op.touches(&Nothing).unwrap_or_default();
+    let touched = op.touches(&Memory::default()).unwrap_or_default();
     let whole = |object| if let Object::Whole(ino) = object { Some((ino, true)) } else { None };
     let mut changes: Vec<(Ino, bool)> = touched.into_iter().filter_map(whole).collect();
     let is_known = matches!(op, Op::Unlink(_) | Op::Rmdir(_) | Op::Rename(_));
@@ -51,6 +38,11 @@ impl Kernel {
     /// Gives back the copies that the node would recall for a command that is about to be sent. Copies that protect
     /// pages stay until they are recalled.
     pub(crate) fn give_back_before(&mut self, op: &Op, mount: &mut Context<'_>) {
+        let op = match op {
+            Op::Forward(forward) => &forward.op,
+            op if op.is_about_delegations() => return,
+            op => op,
+        };
         let mut free = Vec::new();
         for (ino, named) in changes(op, mount.copies) {
             let whole = Object::Whole(ino);
@@ -69,11 +61,12 @@ impl Kernel {
 
     /// Notes that a command of this mount has its reply, and takes the copies that came with the reply.
     pub(crate) fn changed(&mut self, sent: &Sent, mount: &mut Context<'_>) {
-        self.names_changed(&sent.command.op, mount);
+        self.names_changed(sent.command.op.plain(), mount);
         let left = mount.copies.left_by(sent.command.number);
-        let touched = sent.command.op.touches(&Nothing).unwrap_or_default();
+        let touched = sent.command.op.touches(&Memory::default()).unwrap_or_default();
+        let made = if let Op::Forward(forward) = &sent.command.op { forward.made } else { None };
         let changed = touched.iter().chain(left.iter().map(|fact| &fact.object));
-        self.changed.extend(changed.map(|object| (object.ino(), mount.now)));
+        self.changed.extend(changed.map(Object::ino).chain(made).map(|ino| (ino, mount.now)));
         if mount.copies.has_room() {
             self.take_facts(sent.said, left, mount);
         } else {
@@ -86,7 +79,7 @@ impl Kernel {
     /// Notes that names have changed by a command of this mount. Their records are out of date: the kernel knows
     /// better, and may now know by one name what it knew by the other. A name that was recalled meanwhile goes back
     /// when the kernel has forgotten it.
-    fn names_changed(&mut self, op: &Op, mount: &mut Context<'_>) {
+    pub(super) fn names_changed(&mut self, op: &Op, mount: &mut Context<'_>) {
         if let Op::SetAttr(set) = op
             && let Some(rights) = mount.copies.get_mut(&Object::Rights(set.ino))
         {
@@ -100,7 +93,9 @@ impl Kernel {
             if let Some(leaving) = self.leaving.get_mut(name) {
                 leaving.until = leaving.until.max(until);
             } else if mount.copies.holds(name) || until > mount.now {
-                mount.copies.insert(name.clone(), Held::known_until(until, mount.now));
+                let mut held = Held::known_until(until, mount.now);
+                held.is_own = mount.copies.get(name).is_some_and(|before| before.is_own);
+                mount.copies.insert(name.clone(), held);
             }
         }
         if until > mount.now && names.len() > 1 {

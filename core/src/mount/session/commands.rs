@@ -1,4 +1,4 @@
-//! The commands that have no reply yet, in the order of their numbers, and the calls that wait to send one.
+//! The commands that have no reply yet, in the order of their numbers.
 //!
 //! The window bounds these commands, in number and in bytes: any more would only wait elsewhere, in front of those of
 //! others. All commands are sent again, but only if the first of them stays the first for a while. Answers come in
@@ -10,7 +10,7 @@ use crate::meta::Op;
 use crate::mount::call::CallId;
 use crate::session::{Command, ToNode};
 use crate::types::{Cred, SessionId};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 /// A command, the call that it belongs to, and the number of the message that first carried it.
 pub(crate) struct Sent {
@@ -28,30 +28,17 @@ pub(crate) struct Commands {
     patience: u64,
     /// The number of the last command of this session.
     last: u64,
-    /// Calls whose commands wait for room in the window.
-    held_back: VecDeque<CallId>,
 }
 
 impl Commands {
     /// Whether another command may be sent. A single one always may.
-    fn has_room(&self, bytes: usize) -> bool {
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let are_few = self.unanswered.len() < SESSION_WINDOW && self.bytes + bytes <= SESSION_WINDOW_BYTES;
         self.unanswered.is_empty() || are_few
     }
 
-    /// Whether a call may send its command. If not, the call waits in a queue.
-    pub(super) fn admit(&mut self, call: CallId, bytes: usize, has_session: bool) -> bool {
-        let may = self.held_back.is_empty() && has_session && self.has_room(bytes);
-        if !may {
-            self.held_back.push_back(call);
-        }
-        may
-    }
-
-    /// Takes the next call from the queue, if the window has room for its command.
-    pub(super) fn next_held_back(&mut self, bytes: impl FnOnce(CallId) -> usize) -> Option<CallId> {
-        let first = *self.held_back.front()?;
-        if self.has_room(bytes(first)) { self.held_back.pop_front() } else { None }
+    pub(crate) fn next_number(&self) -> u64 {
+        self.last + 1
     }
 
     /// Returns the operations that are under way.

@@ -134,15 +134,6 @@ impl Session {
 
 /// Sending.
 impl Session {
-    /// Whether a call may send its command. If the window has no room, the call waits for [`Self::next_held_back`].
-    pub(super) fn admit(&mut self, call: CallId, bytes: usize) -> bool {
-        self.commands.admit(call, bytes, self.id.is_some())
-    }
-
-    pub(super) fn next_held_back(&mut self, bytes: impl FnOnce(CallId) -> usize) -> Option<CallId> {
-        self.id.and_then(|_| self.commands.next_held_back(bytes))
-    }
-
     /// Sends a command for a call, until it has a reply. `said` is the message's number among all of this mount.
     pub(super) fn send(&mut self, call: CallId, said: u64, cred: Cred, op: Op, now: u64, out: &mut Vec<Output>) {
         let Some(session) = self.id else { return };
@@ -182,20 +173,18 @@ impl Session {
 
 /// Sending again.
 impl Session {
-    /// Notes that the node asked for everything again. Returns whether everything was sent.
-    pub(super) fn asked_again(&mut self, now: u64, out: &mut Vec<Output>) -> bool {
+    /// Notes that the node asked for everything again.
+    pub(super) fn asked_again(&mut self, now: u64, out: &mut Vec<Output>) {
         self.again = true;
-        self.send_again_if_asked(now, out)
+        self.send_again_if_asked(now, out);
     }
 
     /// Sends everything again if the node asked for that, but only once in a while. Otherwise each of many questions
-    /// that were told to come again would bring back all of them, and those all of them again. Returns whether it did.
-    fn send_again_if_asked(&mut self, now: u64, out: &mut Vec<Output>) -> bool {
-        let is_due = self.again && now >= self.last_again + AGAIN_US && self.is_up();
-        if is_due {
+    /// that were told to come again would bring back all of them, and those all of them again.
+    fn send_again_if_asked(&mut self, now: u64, out: &mut Vec<Output>) {
+        if self.again && now >= self.last_again + AGAIN_US && self.is_up() {
             self.send_again(now, out);
         }
-        is_due
     }
 
     /// Sends everything unanswered again, in order.
@@ -206,21 +195,19 @@ impl Session {
     }
 
     /// Greets and shows a sign of life when it is time, and sends again what was asked for or has waited for long.
-    /// Returns whether everything was sent again.
-    pub(super) fn tick(&mut self, now: u64, out: &mut Vec<Output>) -> bool {
+    pub(super) fn tick(&mut self, now: u64, out: &mut Vec<Output>) {
         if self.stream.connected && !self.is_up() && now >= self.stream.last_hello + RESEND_US {
             self.greet(now, out);
         }
         if !self.is_up() {
-            return false;
+            return;
         }
         if now >= self.stream.last_alive + KEEPALIVE_MS * 1000 {
             self.stream.last_alive = now;
             out.push(Output::Tell(ToNode::Alive));
         }
-        let all = self.send_again_if_asked(now, out);
+        self.send_again_if_asked(now, out);
         out.extend(self.commands.late_again(now).map(Output::Tell));
         out.extend(self.questions.late_again(now).into_iter().map(Output::Tell));
-        all
     }
 }

@@ -39,7 +39,7 @@ impl Reader {
     /// Asks a question. If the program has to wait, the node answers everything that was sent so far.
     fn ask(&mut self, query: impl Into<Query>) -> Answer {
         self.script.wait(500);
-        self.script.says(ToMount::Lease { sent: self.script.now, lasts: 600_000, date: TODAY });
+        self.script.says(ToMount::Lease { sent: self.script.now, lasts: 600_000, date: TODAY, delegates: false });
         self.script.call(Call::Ask(query.into()));
         loop {
             let response = self.script.out.extract_if(.., |output| matches!(output, Output::Respond { .. })).next();

@@ -76,7 +76,7 @@ impl Script {
             s.call(Call::Ask(query.clone()));
             s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts: Vec::new() });
         }
-        s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY });
+        s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: false });
         s.out.clear();
         s
     }
@@ -333,7 +333,7 @@ fn facts_asked_for_before_copies_were_given_back_are_not_believed() {
     let mut s = Script::leased(&stat());
     s.learn(&stat(), of_file());
     s.wait(200_000);
-    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY });
+    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: false });
     s.out.clear();
     // Another question about it is under way when an own change gives the copy back.
     s.call(Call::Ask(lookup("f")));
@@ -343,11 +343,11 @@ fn facts_asked_for_before_copies_were_given_back_are_not_believed() {
     s.says(ToMount::Recall(vec![WHOLE]));
     s.forgot(WHOLE, true);
     s.out.clear();
-    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY });
+    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: false });
     s.give(Input::Unlinked);
     s.give(Input::Linked);
     s.welcome(1);
-    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY });
+    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: false });
     let reply = Reply::Done(Answer::Attr(attr(5)));
     s.says(ToMount::Answer { id: asked.unwrap(), reply, facts: of_name("f") });
     s.out.clear();

@@ -65,10 +65,10 @@ fn an_answer_waits_for_a_kernel_that_is_busy_only_so_long() {
     s.out.clear();
     s.wait(150_000);
     assert_eq!(s.answered(), []);
-    assert!(s.mount.is_waiting_for_kernel());
+    assert!(s.mount.needs_tick_soon());
     s.wait(60_000);
     assert_eq!(s.answered(), [call]);
-    assert!(!s.mount.is_waiting_for_kernel());
+    assert!(!s.mount.needs_tick_soon());
     // By the time the kernel has forgotten the place, nobody waits for that any more.
     s.has_nothing_there();
     assert_eq!(s.answered(), []);

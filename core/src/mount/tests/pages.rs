@@ -211,7 +211,12 @@ fn a_file_that_is_opened_after_pages_came_in_shows_none_of_them() {
 fn a_file_that_another_mount_changed_a_moment_ago_shows_no_pages() {
     let opens = |after_secs: i64, changed_here: bool| {
         let mut s = Script::connected();
-        s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: Stamp { secs: after_secs, nanos: 0 } });
+        s.says(ToMount::Lease {
+            sent: s.now,
+            lasts: 600_000,
+            date: Stamp { secs: after_secs, nanos: 0 },
+            delegates: false,
+        });
         if changed_here {
             s.unlink();
             s.says(ToMount::Copies(vec![(1, of_file())]));
@@ -283,7 +288,7 @@ fn pages_of_a_file_that_is_open_for_writing_are_forgotten_when_the_cluster_answe
     let (_, handle) = s.opens(true);
     s.wait(600_000);
     assert_eq!(s.forgets_pages(), []);
-    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY });
+    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: false });
     assert_eq!(s.forgets_pages(), [page(0)]);
     s.out.clear();
     s.reads(0);

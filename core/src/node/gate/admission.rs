@@ -73,6 +73,14 @@ impl Admission {
     /// Whether a command that changes this object is waiting or under way.
     pub(super) fn is_changing(&self, object: &Object) -> bool {
         self.changing.contains_key(object)
+            || matches!(object, Object::Entry(dir, _) if self.changing.contains_key(&Object::all_names(*dir)))
+    }
+
+    /// Whether this object stands for all names of a directory, and a command that changes one of them is waiting or
+    /// under way.
+    pub(super) fn is_changing_one_of(&self, object: &Object) -> bool {
+        let [.., names] = Object::all_of(object.ino());
+        *object == names.start && self.changing.range(names).any(|(name, _)| name != object)
     }
 
     pub(super) fn waits(&self, session: SessionId, number: u64) -> bool {

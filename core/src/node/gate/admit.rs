@@ -16,7 +16,7 @@
 use super::admission::{Admitted, Stage, Waiting};
 use super::{Answered, Gate, Here, Outbox, tell_recalls};
 use crate::limits::SESSION_WINDOW;
-use crate::meta::Fault;
+use crate::meta::{Fault, Op};
 use crate::node::here::Connected;
 use crate::node::io::Conn;
 use crate::protocol::Item;
@@ -154,7 +154,9 @@ impl Gate {
             return true;
         }
         let Ok(objects) = command.op.touches(&*here.state.read()) else { return true };
-        !objects.iter().any(|object| self.tokens.holds(object.ino()))
+        // A journal needs no tokens. If it travelled, so would the commands after it.
+        let is_journal = objects.is_empty() && command.op.is_about_delegations();
+        !is_journal && !objects.iter().any(|object| self.tokens.holds(object.ino()))
     }
 
     /// Whether a command can be admitted now. Requests the tokens that the command lacks, and then recalls the copies
@@ -190,8 +192,13 @@ impl Gate {
         }
         let Some(objects) = &waiting.objects else { return true };
         let by = connected.get(&session).copied();
-        let asked = self.copies.ask_back(objects, by, now);
-        if asked.is_empty() {
+        let asked = match &waiting.command.op {
+            Op::Delegate(take) => self.copies.ask_back(&self.copies.given_to_others(&take.inos, by), by, now),
+            _ => self.copies.ask_back(objects, by, now),
+        };
+        // Copies of departed mounts may have filled the last round of recalls.
+        let is_shared = matches!(&waiting.command.op, Op::Delegate(take) if !self.copies.given_to_others(&take.inos, by).is_empty());
+        if asked.is_empty() && !is_shared {
             self.copies.share_names(objects, by, now);
             return true;
         }
@@ -227,6 +234,10 @@ impl Gate {
     /// the state here is as new as they require.
     fn has_tokens(&mut self, waiting: &mut Waiting, here: &Here) -> bool {
         let at_once = waiting.has == 0 && !waiting.wants;
+        // A command that touches all names of a directory comes after those that have looked up one of them.
+        if at_once && waiting.objects.iter().flatten().any(|object| self.admission.is_changing_one_of(object)) {
+            return false;
+        }
         while let Some(&ino) = waiting.tokens.get(waiting.has) {
             let has = if waiting.wants { self.tokens.take(ino) } else { self.tokens.want(ino, here.mono()) };
             waiting.wants = !has;

@@ -2,13 +2,13 @@
 
 use super::questions::{Asker, Listing, Question};
 use super::{Gate, Here, Outbox};
-use crate::meta::Query;
+use crate::meta::{Answer, Query};
 use crate::node::io::{Conn, Output};
 use crate::node::state::Denied;
-use crate::protocol::ToPeer;
+use crate::protocol::{Item, ToPeer};
 use crate::session::{Reply, ToMount};
-use crate::types::{Cred, Errno, Ino, NodeId, Principal};
-use crate::view::answer;
+use crate::types::{Cred, Errno, Ino, NodeId, Principal, SessionId};
+use crate::view::Asking;
 
 /// A listing waits for tokens for at most this long.
 const TOKENS_WITHIN_US: u64 = 100_000;
@@ -24,8 +24,8 @@ impl Gate {
         out: &mut Outbox,
     ) {
         if here.leads() {
-            let who = here.principal(conn);
-            self.ask_leader(Question { asker: Asker::Mount { conn, id, keep }, who, cred, query }, here, out);
+            let (who, session) = (here.principal(conn), self.session_of(conn));
+            self.ask_leader(Question { asker: Asker::Mount { conn, id, keep }, who, session, cred, query }, here, out);
         } else {
             let until = here.mono() + TOKENS_WITHIN_US;
             self.answer_or_pass_on((conn, id, keep), (cred, query), until, here, out);
@@ -63,7 +63,10 @@ impl Gate {
     fn ask_leader_for(&mut self, conn: Conn, here: &Here, out: &mut Outbox) {
         let Some(leader) = here.consensus.leader() else { return };
         while let Some((id, cred, query)) = self.questions.next_of(conn, here.mono()) {
-            out.send(leader, ToPeer::Ask { who: here.principal(conn), id, cred, query });
+            out.send(
+                leader,
+                ToPeer::Ask { who: here.principal(conn), session: self.session_of(conn), id, cred, query },
+            );
         }
     }
 
@@ -84,14 +87,14 @@ impl Gate {
 
     pub(in crate::node) fn ask_from_peer(
         &mut self,
-        (from, id, who): (NodeId, u64, Principal),
+        (from, id, who, session): (NodeId, u64, Principal, Option<SessionId>),
         cred: Cred,
         query: Query,
         here: &Here,
         out: &mut Outbox,
     ) {
         if here.leads() {
-            self.ask_leader(Question { asker: Asker::Peer(from, id), who, cred, query }, here, out);
+            self.ask_leader(Question { asker: Asker::Peer(from, id), who, session, cred, query }, here, out);
         } else {
             out.send(from, ToPeer::Answer { id, reply: None });
         }
@@ -99,7 +102,7 @@ impl Gate {
 
     fn ask_leader(&mut self, question: Question, here: &Here, out: &mut Outbox) {
         if here.may_read() && self.questions.waiting.is_empty() && out.load.has_room() {
-            self.answer(&question, here, out);
+            self.answer(question, here, out);
         } else {
             self.questions.wait(question);
         }
@@ -121,7 +124,7 @@ impl Gate {
             while out.load.has_room()
                 && let Some(question) = self.questions.waiting.pop_front()
             {
-                self.answer(&question, here, out);
+                self.answer(question, here, out);
             }
         }
         if here.leads() {
@@ -140,20 +143,30 @@ impl Gate {
         again
     }
 
-    fn answer(&mut self, question: &Question, here: &Here, out: &mut Outbox) {
-        let Question { asker, who, cred, query } = question;
-        let (reply, facts) = match (here.state.asker(*who, cred, query, &mut out.load), *asker) {
-            (Ok(cred), Asker::Mount { conn, keep: true, .. }) => {
-                self.answer_with_copies(conn, (&cred, query), here, out)
+    fn answer(&mut self, question: Question, here: &Here, out: &mut Outbox) {
+        let Question { asker, who, session, cred, query } = &question;
+        let answer = match (here.state.asker(*who, cred, query, &mut out.load), *asker) {
+            (Ok(_), _) if matches!(query, Query::GetTerms(_)) => {
+                Ok((Reply::Done(Answer::Terms(self.holders.renew(&question, here))), Vec::new()))
             }
-            (Ok(cred), _) => (answer(&here.state.read(), &cred, query, &mut out.load.keys), Vec::new()),
+            (Ok(cred), Asker::Mount { conn, keep: true, .. }) => {
+                self.answer_with_copies((conn, *session), (&cred, query), here, out)
+            }
+            (Ok(cred), _) => {
+                let reply = Asking::new(&here.state.read(), *session).answer(&cred, query, &mut out.load.keys);
+                reply.map(|reply| (reply, Vec::new()))
+            }
             (Err(Denied::Removed), _) => return,
             (Err(Denied::With(errno)), _) => {
                 if errno != Errno::ESTALE {
                     out.push(Output::Refused { who: *who, what: query.name() });
                 }
-                (Reply::Failed(errno), Vec::new())
+                Ok((Reply::Failed(errno), Vec::new()))
             }
+        };
+        let (reply, facts) = match answer {
+            Ok(answer) => answer,
+            Err(delegated) => return self.holders.block(question, &delegated, here, out),
         };
         match *asker {
             Asker::Mount { conn, id, .. } => out.tell(conn, ToMount::Answer { id, reply, facts }),
@@ -186,5 +199,40 @@ impl Gate {
         for conn in self.questions.forget_lost(here.mono()) {
             self.ask_leader_for(conn, here, out);
         }
+    }
+}
+
+/// Delegated objects.
+impl Gate {
+    /// Notes the session as which a mount asks. The mount does not wait for objects that are delegated to this session.
+    pub(in crate::node) fn asks_as(&mut self, conn: Conn, session: Option<SessionId>) {
+        match session {
+            Some(session) => self.questions.sessions.insert(conn, session),
+            None => self.questions.sessions.remove(&conn),
+        };
+    }
+
+    pub(super) fn session_of(&self, conn: Conn) -> Option<SessionId> {
+        self.questions.sessions.get(&conn).copied()
+    }
+
+    /// Notes an applied command, and reclaims the object that it could not use.
+    pub(in crate::node) fn holder_acted(&mut self, session: SessionId, reply: &Reply, here: &Here, out: &mut Outbox) {
+        self.holders.hears_from(session);
+        if let Reply::Done(Answer::Delegated(ino)) = *reply
+            && here.leads()
+            && here.state.holder(ino) != Some(session)
+        {
+            self.holders.reclaim(&[ino], here, out);
+        }
+    }
+
+    pub(in crate::node) fn delegations_changed(&mut self, here: &Here) {
+        self.holders.unblock(here).into_iter().for_each(|question| self.questions.wait(question));
+    }
+
+    /// Looks after the holders while this node leads. Returns the items to propose.
+    pub(in crate::node) fn tick_holders(&mut self, here: &Here, out: &mut Outbox) -> Vec<Item> {
+        self.holders.tick(here, out)
     }
 }

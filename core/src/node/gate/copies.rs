@@ -260,6 +260,13 @@ impl Copies {
         given
     }
 
+    /// Returns the objects of these files and directories of which other mounts have copies, but no more than are
+    /// recalled at once.
+    pub(super) fn given_to_others(&self, inos: &[Ino], than: Option<Conn>) -> Vec<Object> {
+        let listed = inos.iter().flat_map(|ino| self.listed(Some(*ino))).filter(|((_, conn), _)| Some(*conn) != than);
+        listed.take(RECALLED_AT_ONCE).map(|((object, _), _)| object.clone()).collect()
+    }
+
     /// Removes from the object's list the mounts whose copies are no longer valid.
     fn forget_who_has_nothing(&mut self, object: &Object, now: u64) {
         let holders = self.holders(object).map(|(conn, _)| conn);
@@ -315,14 +322,9 @@ impl Copies {
 
     /// Returns the copies of one file's or directory's objects, or all copies.
     pub(super) fn listed(&self, of: Option<Ino>) -> impl Iterator<Item = (&(Object, Conn), &Given)> {
-        let names = |ino| Object::Entry(ino, Name::first());
         let parts = match of {
-            Some(ino) => {
-                let next = Ino(ino.0.saturating_add(1));
-                let whole = Object::Whole(ino)..Object::Whole(next);
-                vec![whole, Object::Rights(ino)..Object::Rights(next), names(ino)..names(next)]
-            }
-            None => vec![Object::Whole(Ino(0))..names(Ino(u64::MAX))],
+            Some(ino) => Object::all_of(ino).to_vec(),
+            None => vec![Object::Whole(Ino(0))..Object::all_names(Ino(u64::MAX))],
         };
         parts.into_iter().flat_map(|part| self.of.range((part.start, Conn(0))..(part.end, Conn(0))))
     }

@@ -18,8 +18,8 @@ use super::{Answered, CopyUse, Gate, Here, Outbox};
 use crate::meta::{Fact, Fault, Key, Query, Record, Store, Value};
 use crate::node::io::Conn;
 use crate::session::{Reply, ToMount};
-use crate::types::{Cred, Errno, Ino, Kind, Object};
-use crate::view::{answer_with_all_facts, answer_with_facts};
+use crate::types::{Cred, Errno, Ino, Kind, Object, SessionId};
+use crate::view::Asking;
 use std::collections::BTreeSet;
 
 impl Gate {
@@ -40,8 +40,11 @@ impl Gate {
             return Err(None);
         }
         self.tokens.is_used(now);
-        let answer = answer_with_all_facts(&here.state.read(), cred, query, &mut out.load.keys);
-        let (reply, facts) = answer.ok_or(None)?;
+        let answer =
+            Asking::new(&here.state.read(), self.session_of(conn)).with_all_facts(cred, query, &mut out.load.keys);
+        let (reply, mut facts) = answer.ok_or(None)?;
+        // The mount knows its delegated objects better, so the answer needs no tokens for them.
+        facts.retain(|fact| here.state.holder(fact.object.ino()).is_none());
         let mut lacks = Vec::new();
         for fact in &facts {
             let ino = fact.object.ino();
@@ -65,17 +68,17 @@ impl Gate {
         Ok((reply, facts))
     }
 
-    /// Answers a question on the leader, with copies.
+    /// Answers a question on the leader, with copies. The error names delegated objects that must be returned first.
     pub(in crate::node) fn answer_with_copies(
         &mut self,
-        conn: Conn,
+        (conn, session): (Conn, Option<SessionId>),
         (cred, query): (&Cred, &Query),
         here: &Here,
         out: &mut Outbox,
-    ) -> (Reply, Vec<Fact>) {
-        let (reply, facts) = answer_with_facts(&here.state.read(), cred, query, &mut out.load.keys);
+    ) -> Result<(Reply, Vec<Fact>), Vec<Ino>> {
+        let (reply, facts) = Asking::new(&here.state.read(), session).with_facts(cred, query, &mut out.load.keys)?;
         out.load.keys += facts.len();
-        (reply, self.lend(conn, facts, CopyUse::of(query), here))
+        Ok((reply, self.lend(conn, facts, CopyUse::of(query), here)))
     }
 
     /// Lends the mount copies of the facts that an answer rests on. Returns those that could be lent.
@@ -84,7 +87,7 @@ impl Gate {
         let mut lent = Vec::with_capacity(facts.len());
         for fact in facts {
             let ino = fact.object.ino();
-            if use_of_them == CopyUse::Saves && fact.shrinks() {
+            if use_of_them == CopyUse::Saves && fact.shrinks() || here.state.holder(ino).is_some() {
                 continue;
             }
             if self.tokens.share(ino, use_of_them, now)
@@ -139,7 +142,10 @@ impl Gate {
             return None;
         }
         self.without_copies.remove(&conn);
-        out.tell(conn, ToMount::Lease { sent, lasts: until - now, date: here.now.real });
+        out.tell(
+            conn,
+            ToMount::Lease { sent, lasts: until - now, date: here.now.real, delegates: here.state.delegates() },
+        );
         Some(until)
     }
 

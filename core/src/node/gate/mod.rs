@@ -21,6 +21,7 @@
 //! * Tokens: [`tokens`] has those of this node, [`pass`] moves them between the nodes, and [`edges`] makes sure that no
 //!   message about them is lost.
 //! * Questions: [`questions`] has those that wait, and [`answer`] answers them.
+//! * Delegations: [`holders`] has mounts return them. Only for these do questions wait.
 //! * [`rows`] lists copies for people.
 
 mod admission;
@@ -28,6 +29,7 @@ mod admit;
 mod answer;
 mod copies;
 mod edges;
+mod holders;
 mod lend;
 mod pass;
 mod questions;
@@ -49,6 +51,7 @@ use crate::token::Row;
 use crate::types::{Ino, NodeId, Object};
 use admission::Admission;
 use copies::Copies;
+use holders::Holders;
 use questions::Questions;
 use std::collections::{BTreeMap, BTreeSet};
 use tokens::Tokens;
@@ -59,6 +62,7 @@ pub(super) struct Gate {
     admission: Admission,
     tokens: Tokens,
     questions: Questions,
+    holders: Holders,
     /// Commands that were applied in this step. Their mounts get copies with the replies.
     answered: Vec<Answered>,
     /// Mounts that reported that they have no copies, and were given no lease since.

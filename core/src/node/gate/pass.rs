@@ -7,6 +7,7 @@
 
 use super::admission::Admission;
 use super::copies::Copies;
+use super::holders::Holders;
 use super::tokens::Tokens;
 use super::{Gate, Here, Outbox, Tree};
 use crate::protocol::{Parcel, Seat, TreeId};
@@ -140,6 +141,7 @@ impl Gate {
     /// out before are over.
     pub(in crate::node) fn close_until(&mut self, until: u64, out: &mut Outbox) {
         self.replace(Copies::default(), Admission::closed_until(until), out);
+        self.holders = Holders::default();
     }
 
     /// Begins anew in another tree. All copies and waiting commands belonged to the last one. The mounts' copies end

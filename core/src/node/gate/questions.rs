@@ -2,13 +2,13 @@
 
 use crate::meta::Query;
 use crate::node::io::Conn;
-use crate::types::{Cred, Ino, NodeId, Principal};
+use crate::types::{Cred, Ino, NodeId, Principal, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// After this long without an answer, a question that was passed to the leader counts as lost.
 const ASKED_US: u64 = 10_000_000;
 /// The most questions that may wait on one node. Further ones are dropped: mounts ask again if they get no answer.
-const WAITING_MAX: usize = 65_536;
+pub(super) const WAITING_MAX: usize = 65_536;
 /// The most questions of one mount that the leader has at once. Their answers must not fill the stream that other mounts
 /// of this node need. The next ones wait here, up to a number.
 const AT_LEADER_MAX: usize = 256;
@@ -19,6 +19,8 @@ pub(super) struct Questions {
     /// Questions that were passed to the leader, under this node's own ids.
     asked: BTreeMap<u64, Asked>,
     next: u64,
+    /// The sessions as which mounts ask.
+    pub(super) sessions: BTreeMap<Conn, SessionId>,
     /// The mounts that have questions at the leader.
     passing: BTreeMap<Conn, Passing>,
     /// Questions that this node, as the leader, cannot answer at this moment or in this step.
@@ -56,6 +58,7 @@ struct Asked {
 pub(in crate::node) struct Question {
     pub(in crate::node) asker: Asker,
     pub(in crate::node) who: Principal,
+    pub(in crate::node) session: Option<SessionId>,
     pub(in crate::node) cred: Cred,
     pub(in crate::node) query: Query,
 }
@@ -116,6 +119,7 @@ impl Questions {
     }
 
     pub(super) fn mount_lost(&mut self, conn: Conn) {
+        self.sessions.remove(&conn);
         self.asked.retain(|_, asked| asked.conn != conn);
         self.passing.remove(&conn);
         self.listings.retain(|listing| listing.conn != conn);

@@ -1,6 +1,7 @@
 //! Lists copies and the commands that wait for them, to show to people. No more records are read than are listed.
 
 use super::{Gate, Here};
+use crate::meta::{Key, Store, object_of};
 use crate::node::here::Connected;
 use crate::node::io::Conn;
 use crate::types::{Ino, Object, SessionId};
@@ -19,6 +20,8 @@ pub struct CopyRow {
     pub asked_back: Option<u64>,
     /// The kind of the command, if it is a command that waits.
     pub waits: Option<&'static str>,
+    /// Whether the object is delegated to the mount. Such a row has no times.
+    pub delegated: bool,
 }
 
 /// A copy that keeps a command waiting.
@@ -71,6 +74,7 @@ impl Gate {
             since: now - given.since,
             asked_back: given.asked_back.map(|at| now - at),
             waits: None,
+            delegated: false,
         });
         let waiting = self.admission.waiting.iter().flat_map(|(session, list)| list.iter().map(|w| (*session, w)));
         let waiting = waiting.flat_map(|(session, waiting)| {
@@ -81,10 +85,11 @@ impl Gate {
                 client: client.clone(),
                 since: now - waiting.since,
                 asked_back: None,
-                waits: Some(waiting.command.op.name()),
+                waits: Some(waiting.command.op.plain().name()),
+                delegated: false,
             })
         });
-        held.chain(waiting).take(max).collect()
+        delegated(of, max, &names).into_iter().chain(held).chain(waiting).take(max).collect()
     }
 
     /// Lists the copies that keep commands waiting, for at most `max` commands whose waiting time lies in `waits`. Only
@@ -99,7 +104,7 @@ impl Gate {
                 objects.flat_map(|object| self.copies.holders(object).map(move |(conn, given)| (object, conn, given)));
             by.filter_map(move |(object, conn, given)| {
                 Some(Kept {
-                    command: waiting.command.op.name(),
+                    command: waiting.command.op.plain().name(),
                     object: object.clone(),
                     mount: names.of_session(session),
                     waits: now - waiting.since,
@@ -110,4 +115,25 @@ impl Gate {
         });
         kept.collect()
     }
+}
+
+/// Lists the objects that are delegated, if this node leads.
+fn delegated(of: Option<Ino>, max: usize, names: &Names<'_>) -> Vec<CopyRow> {
+    let (view, mut rows) = (names.here.state.read(), Vec::new());
+    let (first, end) = of.map_or((0, u64::MAX), |ino| (ino.0, ino.0.saturating_add(1)));
+    for (session, inos) in view.delegations.0.iter().filter(|_| names.here.leads()) {
+        for range in inos.ranges().filter(|range| range.start < end && first < range.end).take(max - rows.len()) {
+            let (from, to) = (Key::Inode(Ino(range.start.max(first))), Key::Inode(Ino(range.end.min(end))));
+            let found = view.range(&from, &to, max - rows.len()).unwrap_or_default();
+            rows.extend(found.iter().filter_map(|(key, _)| object_of(key)).map(|object| CopyRow {
+                object,
+                client: names.of_session(*session),
+                since: 0,
+                asked_back: None,
+                waits: None,
+                delegated: true,
+            }));
+        }
+    }
+    rows
 }

@@ -1,5 +1,6 @@
 //! Whether the cluster has room for what an operation adds.
 
+use crate::limits::DISK_RESERVE;
 use crate::meta::ops::{Fallocate, FallocateHow, Write, WriteData};
 use crate::meta::{Key, Op, Store, Value};
 use crate::node::here::Here;
@@ -17,10 +18,14 @@ const COUNTED_MAX: u64 = 1 << 62;
 /// only the cluster itself may use, growth while the disks are full, and reservations beyond all room. `since`: when
 /// this node became the leader.
 pub(super) fn denied(op: &Op, since: u64, here: &Here) -> Option<Errno> {
+    // A program was told that a replayed change has succeeded, so it may use most of the reserve.
+    let reserve = if matches!(op, Op::Replay(_)) { DISK_RESERVE / 4 } else { DISK_RESERVE };
+    let op = op.plain();
     if matches!(op, Op::Reap(_) | Op::Settle(_) | Op::PlaceSlice(_) | Op::Merge(_) | Op::BreakLocks(_)) {
         return Some(Errno::EPERM);
     }
-    (op.grows() && is_full(stored_on(op), since, here) || is_beyond_all_room(op, here)).then_some(Errno::ENOSPC)
+    (op.grows() && is_full(reserve, stored_on(op), since, here) || is_beyond_all_room(op, here))
+        .then_some(Errno::ENOSPC)
 }
 
 /// Whether an operation reserves more bytes than there will ever be. Reserved bytes take no room on a disk, but are
@@ -49,9 +54,11 @@ fn stored_on(op: &Op) -> &[NodeId] {
 /// Whether a voter's disk is full and those voters that are reachable and have room are no majority. As long as they
 /// are a majority, the cluster can do without a node whose disk is full. `answered`: nodes that have just answered a
 /// mount. A node that comes back does that before it reports its space to the leader.
-fn is_full(answered: &[NodeId], since: u64, here: &Here) -> bool {
+fn is_full(reserve: u64, answered: &[NodeId], since: u64, here: &Here) -> bool {
     let (now, voters) = (here.mono(), here.consensus.voters());
-    let is_full = |node: &NodeId| here.reports.space_of(*node, now).is_some_and(|space| is_full_disk(&space));
+    let is_full = |node: &NodeId| {
+        here.reports.space_of(*node, now).is_some_and(|space| is_full_disk(&space) && space.free < reserve)
+    };
     // A new leader has not heard from all nodes yet, so it counts all of them as reachable.
     let waits = now < since + RECENT_US;
     let reports = |node: &NodeId| here.reports.space_of(*node, now).is_some();

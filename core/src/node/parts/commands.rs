@@ -8,7 +8,7 @@
 
 use super::Parts;
 use crate::node::here::Here;
-use crate::node::io::Conn;
+use crate::node::io::{Conn, Output};
 use crate::node::leader::{Refused, Taken};
 use crate::node::outbox::Outbox;
 use crate::node::state::Outcome;
@@ -19,6 +19,13 @@ use crate::types::{NodeId, SessionId};
 impl Parts {
     pub(super) fn commands_from_mount(&mut self, conn: Conn, commands: Vec<Command>, here: &Here, out: &mut Outbox) {
         let Some((commands, again)) = self.mounts.accept(conn, commands, here) else { return };
+        // A restricted mount must not even take tokens with such commands.
+        if let Some(command) = commands.iter().find(|command| command.op.is_about_delegations())
+            && !here.state.may_work_ahead(command.session)
+        {
+            out.push(Output::Refused { who: here.principal(conn), what: command.op.name() });
+            return self.end_session(command.session, here, out);
+        }
         if here.is_settled() {
             commands.into_iter().for_each(|command| self.take_command(command, false, here, out));
         } else if here.leads() {
@@ -66,6 +73,10 @@ impl Parts {
         let Some(session) = here.state.sessions().get(&id) else {
             return self.mounts.session_gone(id, out);
         };
+        // An older node could not read the entry.
+        if command.op.is_about_delegations() && !here.state.delegates() {
+            return;
+        }
         match leader.take(&command, session.last, here) {
             Taken::Next(deny) => {
                 let connected = self.mounts.connected();
@@ -121,6 +132,7 @@ impl Parts {
         let touched = self.gate.settled(session, number, here);
         match outcome {
             Outcome::Applied { reply, is_asked_about } => {
+                self.gate.holder_acted(session, &reply, here, out);
                 if let Some(conn) = self.mounts.connected().get(&session).filter(|_| is_asked_about) {
                     self.gate.will_reply(*conn, number, touched);
                 }

@@ -25,6 +25,7 @@ impl Parts {
                 self.gate.nothing_more_of(session, here);
                 self.mounts.session_gone(session, out);
             }
+            Effect::DelegationsChanged => self.gate.delegations_changed(here),
             Effect::LocksCame(tickets) => self.mounts.locks_came(tickets),
             Effect::LocksBroken(session, ino) => self.mounts.tell_of_broken(session, ino, out),
             Effect::Spare(node, slice) if node == here.me() => out.push(Output::SpareReplica(slice)),

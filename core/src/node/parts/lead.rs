@@ -91,6 +91,7 @@ impl Parts {
             here.consensus.send_to_others(&ToPeer::WhoHolds { round, inos: inos.clone() }, out);
             self.mounts.ask_who_holds(round, &inos, out);
         }
+        self.gate.tick_holders(here, out).into_iter().for_each(|item| leader.push(item));
         leader.tick_duties(here, out);
         false
     }

@@ -5,6 +5,7 @@ use crate::node::consensus::{Hello, Promised};
 use crate::node::here::Here;
 use crate::node::outbox::Outbox;
 use crate::protocol::{ToPeer, TreeId};
+use crate::session::ToMount;
 use crate::types::NodeId;
 
 impl Parts {
@@ -55,7 +56,9 @@ impl Parts {
             }
             ToPeer::EndSession(session) => self.end_session(session, here, out),
             ToPeer::Spaces(spaces) => here.spaces_came(from, spaces),
-            ToPeer::Ask { who, id, cred, query } => self.gate.ask_from_peer((from, id, who), cred, query, here, out),
+            ToPeer::Ask { who, session, id, cred, query } => {
+                self.gate.ask_from_peer((from, id, who, session), cred, query, here, out)
+            }
             ToPeer::Answer { id, reply } => {
                 if let Some(conn) = self.gate.leader_answered(id, reply, here, out) {
                     self.mounts.again_at(conn, out);
@@ -67,6 +70,11 @@ impl Parts {
                 }
             }
             ToPeer::Again(sessions) => sessions.into_iter().for_each(|session| self.again(session, out)),
+            ToPeer::Reclaim { session, inos } => {
+                if let Some(conn) = self.mounts.connected().get(&session) {
+                    out.tell(*conn, ToMount::Reclaim(inos));
+                }
+            }
             ToPeer::WhoHolds { round, inos } => self.mounts.ask_who_holds(round, &inos, out),
             ToPeer::Holds { round, session, inos } => self.session_holds(round, session, inos, here, out),
             ToPeer::Report { sessions, space, applied, walked, serves } => {

@@ -21,7 +21,10 @@ impl Parts {
                 self.ask_for_sessions(here, out);
             }
             ToNode::Commands(commands) => self.commands_from_mount(conn, commands, here, out),
-            ToNode::Ask { id, cred, query, keep } => self.gate.ask((conn, id, keep), cred, query, here, out),
+            ToNode::Ask { id, cred, query, keep } => {
+                self.gate.asks_as(conn, self.mounts.session_of(conn));
+                self.gate.ask((conn, id, keep), cred, query, here, out);
+            }
             ToNode::Renew { sent } => {
                 if let Some(until) = self.gate.renew(conn, sent, here, out) {
                     here.consensus.gave_lease(until);

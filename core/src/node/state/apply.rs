@@ -8,6 +8,8 @@ use super::{Applying, State};
 use crate::meta::{Key, Value};
 use crate::node::load::Load;
 use crate::protocol::{Batch, decode_batch};
+use crate::session::Reply;
+use crate::types::Cred;
 use raft::eraftpb::Entry;
 use std::collections::BTreeSet;
 
@@ -30,6 +32,12 @@ impl State {
     /// Begins an entry, applies its next item, or ends it.
     pub(in crate::node) fn advance(&mut self, load: &mut Load) {
         if let Some(mut entry) = self.applying.take() {
+            if let Some(step) = entry.items.as_slice().first().and_then(|item| self.step_before(item))
+                && let Reply::Done(_) = self.run((entry.stamp, None), &Cred::ROOT, &step, load)
+            {
+                self.applying = Some(entry);
+                return;
+            }
             match entry.items.next() {
                 Some(item) => {
                     self.apply_item(&mut entry, item, load);

@@ -21,6 +21,8 @@ pub(in crate::node) enum Effect {
         is_new: bool,
     },
     SessionEnded(SessionId),
+    /// Objects were delegated, returned or revoked.
+    DelegationsChanged,
     /// The session has more locks than one step releases.
     MoreLocksToRelease(SessionId),
     /// These sessions no longer wait for a lock. Each comes with the ticket under which it waited.

@@ -127,7 +127,7 @@ impl State {
         load: &mut Load,
     ) -> Result<(), Stop> {
         // A foreign slice in one's own file would give its bytes away.
-        if let Op::Write(Write { data: WriteData::Slice(slice), .. }) = op
+        if let Op::Write(Write { data: WriteData::Slice(slice), .. }) = op.plain()
             && slice.id.session != session
             && self.knows_guests()
         {

@@ -30,6 +30,7 @@ impl State {
                 self.change_access(entry.at.0, order, now).into_iter().for_each(|session| self.end_session(session));
             }
             Item::EndSession(session) => self.end_session(session),
+            Item::Revoke(session) => self.keep(BTreeMap::from([(Key::Delegated(session), None)])),
             Item::Members { request, change } => self.change_members(request, &change),
             Item::DropSpare(id) => self.change_replicas(id, None, load, |members, info, rule| {
                 let spare = spare_replica(members, id, info, rule)?;
@@ -134,7 +135,9 @@ impl State {
 
     /// Ends a session. This also completes an earlier end that left some of the session's locks.
     fn end_session(&mut self, id: SessionId) {
-        self.sessions.remove(&id);
+        if let Some(Session { last, .. }) = self.sessions.remove(&id) {
+            self.does(Output::SessionEnded { session: id, last });
+        }
         self.set_owner(id, Principal::Operator);
         let view = self.shared.read();
         let mut txn = Txn::new(&*view, Stamp::default());
@@ -165,12 +168,20 @@ impl State {
             Some(Order::Early) => return Outcome::Early,
             None => return Outcome::Gone,
         }
-        *self.counts.entry(op.name()).or_default() += 1;
+        *self.counts.entry(op.plain().name()).or_default() += 1;
         let refused = self.confine(id, &mut cred, &mut op, load);
-        let reply = match refused.or(deny) {
+        let reply = match refused.or(deny).or_else(|| self.refuse_hoarding(id, &op)) {
             Some(errno) => Reply::Failed(errno),
             None => self.run((entry.stamp, Some(id)), &cred, &op, load),
         };
+        // The mount relies on these commands, and so do all its later ones.
+        if matches!(op, Op::Replay(_) | Op::Return(_)) && reply != Reply::Done(Answer::Done) {
+            if refused.or(deny).is_none() {
+                self.does(Output::Mispredicted { session: id, what: op.plain().name(), reply });
+            }
+            self.end_session(id);
+            return Outcome::Gone;
+        }
         let acked = self.taken_for_acked(id, number, acked);
         if let Some(session) = self.sessions.get_mut(&id) {
             session.record(reply.clone(), acked);

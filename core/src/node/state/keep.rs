@@ -1,8 +1,9 @@
 //! Runs operations, and keeps their changes.
 
+use super::delegations::in_the_way;
 use super::{Effect, State};
 use crate::meta::locks::WaitingLock;
-use crate::meta::{Content, Key, Op, Step, Stop, Store, Txn, Value, index_older_names};
+use crate::meta::{Answer, Content, Key, Op, Step, Stop, Store, Txn, Value, index_older_names};
 use crate::node::io::Output;
 use crate::node::load::Load;
 use crate::session::Reply;
@@ -21,7 +22,13 @@ impl State {
         let view = self.shared.read();
         let mut txn = Txn::new(&*view, stamp);
         (txn.session, txn.extents_at_once) = (session, self.extents_at_once);
-        let mut outcome = op.run(&mut txn, cred);
+        txn.delegations = Some(&view.delegations);
+        let mut outcome = match session.map_or(Ok(None), |session| in_the_way(&view, session, op)) {
+            Ok(Some(ino)) => return Reply::Done(Answer::Delegated(ino)),
+            Ok(None) => op.run(&mut txn, cred),
+            Err(fault) => Err(fault.into()),
+        };
+        let op = op.plain();
         load.keys += txn.keys();
         load.heaviest = load.heaviest.max(txn.keys());
         let mut changes = txn.into_changes();
@@ -62,6 +69,7 @@ impl State {
                 (Key::Locks(ino), now) => self.effects.extend(self.locks_that_came(*ino, now.as_ref())),
                 (Key::LocksBroken(session, ino), Some(_)) => self.effects.push(Effect::LocksBroken(*session, *ino)),
                 (Key::EndedSession(id), Some(_)) => self.effects.push(Effect::MoreLocksToRelease(*id)),
+                (Key::Delegated(session), inos) => self.keep_delegated(*session, inos.as_ref()),
                 (Key::Slice(id), None) => dropped.push(*id),
                 (Key::Extent(ino, end), Some(Value::Extent(extent)))
                     if matches!(extent.content, Content::Inline(_)) =>

@@ -11,6 +11,7 @@
 //! changes, and `store` hands these to the disk.
 
 mod apply;
+mod delegations;
 mod effects;
 mod freezing;
 mod guests;
@@ -118,6 +119,7 @@ impl State {
         };
         drop(view);
         self.write().access = access;
+        self.load_delegations().map_err(unreadable)?;
         self.is_in_force(version);
         if let Some(Value::Volume(volume)) = volume {
             self.cluster = Some(volume.cluster).filter(|c| c.0 != 0);

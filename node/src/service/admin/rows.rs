@@ -18,6 +18,7 @@ pub(super) fn copy_row(row: CopyRow) -> v1::CopyRow {
         part: part.into(),
         name: name.into(),
         client: row.client,
+        delegated: row.delegated,
         since_ms: row.since / 1000,
         asked_back_ms: row.asked_back.map(|us| us / 1000),
         waits: row.waits.map(Into::into),

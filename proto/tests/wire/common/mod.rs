@@ -7,7 +7,7 @@ pub(crate) use ops::{cred, op, own_op, query};
 pub(crate) use raft::raft_message;
 
 use baton_core::meta::locks::InTheWay;
-use baton_core::meta::{Answer, DirEntry, Entry, Fact, Key, Layout, Piece, PieceSource, Record, StatFs, Value};
+use baton_core::meta::{Answer, DirEntry, Entry, Fact, Key, Layout, Piece, PieceSource, Record, StatFs, Terms, Value};
 use baton_core::protocol::{Parcel, Seat, ToPeer, TreeId, Walked, WhyOver};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
 use baton_core::token::{self, Grant, Mode, Say};
@@ -159,6 +159,15 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
         any::<u64>().prop_map(Answer::Offset),
         any::<u64>().prop_map(Answer::UpTo),
         Just(Answer::Unfinished),
+        ino().prop_map(Answer::Delegated),
+        ino().prop_map(Answer::Reserved),
+        (attr(), blob(0, 200))
+            .prop_map(|(attr, records)| Answer::Records { answer: Box::new(Answer::Attr(attr)), records }),
+        (any::<(u64, bool)>(), stamp()).prop_map(|((lasts, has_rules), date)| Answer::Terms(Terms {
+            lasts,
+            date,
+            has_rules
+        })),
         blob(0, 200).prop_map(Answer::Xattr),
         blob(0, 200).prop_map(Answer::XattrNames),
         any::<[u64; 4]>().prop_map(|[inodes, allocated, total, free]| Answer::StatFs(StatFs {
@@ -259,7 +268,13 @@ pub(crate) fn to_mount() -> impl Strategy<Value = ToMount> {
         vec((any::<u64>(), reply()), 0..5).prop_map(ToMount::Replies),
         vec((any::<u64>(), vec(fact(), 0..4)), 0..5).prop_map(ToMount::Copies),
         (any::<u64>(), reply(), vec(fact(), 0..4)).prop_map(|(id, reply, facts)| ToMount::Answer { id, reply, facts }),
-        (any::<[u64; 2]>(), stamp()).prop_map(|([sent, lasts], date)| ToMount::Lease { sent, lasts, date }),
+        (any::<(u64, u64, bool)>(), stamp()).prop_map(|((sent, lasts, delegates), date)| ToMount::Lease {
+            sent,
+            lasts,
+            date,
+            delegates
+        }),
+        inos().prop_map(ToMount::Reclaim),
         vec(object(), 0..5).prop_map(ToMount::Recall),
         Just(ToMount::Again),
         (any::<u64>(), inos()).prop_map(|(round, inos)| ToMount::WhoHolds { round, inos }),
@@ -300,7 +315,9 @@ pub(crate) fn to_peer() -> impl Strategy<Value = ToPeer> {
         1 => session().prop_map(ToPeer::EndSession),
         1 => session().prop_map(ToPeer::Claim),
         1 => (session(), any::<u64>()).prop_map(|(session, applied)| ToPeer::Claimed { session, applied }),
-        1 => (principal(), any::<u64>(), cred(), query()).prop_map(|(who, id, cred, query)| ToPeer::Ask { who, id, cred, query }),
+        1 => (principal(), option::of(session()), any::<u64>(), cred(), query())
+            .prop_map(|(who, session, id, cred, query)| ToPeer::Ask { who, session, id, cred, query }),
+        1 => (session(), inos()).prop_map(|(session, inos)| ToPeer::Reclaim { session, inos }),
         1 => access_order().prop_map(ToPeer::Access),
         1 => (any::<u64>(), option::of(reply())).prop_map(|(id, reply)| ToPeer::Answer { id, reply }),
         3 => vec((session(), any::<u64>(), reply()), 0..5).prop_map(ToPeer::Replies),

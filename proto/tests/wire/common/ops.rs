@@ -118,6 +118,7 @@ pub(crate) fn op() -> impl Strategy<Value = Op> {
             .prop_map(|(ino, name, value, how)| SetXattr { ino, name, value, how }.into()),
         1 => (ino(), xattr_name()).prop_map(|(ino, name)| RemoveXattr { ino, name }.into()),
         2 => lock_op(),
+        4 => delegation_op(),
         1 => (files(), option::of(rule())).prop_map(|(files, rule)| PlaceFiles { files, rule }.into()),
     ]
 }
@@ -132,6 +133,25 @@ pub(crate) fn rule() -> impl Strategy<Value = Rule> {
         region,
         replicas,
     })
+}
+
+fn delegation_op() -> impl Strategy<Value = Op> {
+    let inos = || vec(ino(), 0..5);
+    let inner = || (prop_oneof![name_op(), write()].prop_map(Box::new), option::of(ino()));
+    prop_oneof![
+        Just(Reserve {}.into()),
+        inos().prop_map(|inos| Delegate { inos }.into()),
+        (inos(), inos()).prop_map(|(dirs, others)| Return { dirs, others }.into()),
+        (inner(), inos(), inos()).prop_map(|((op, made), held, found)| Forward { op, made, held, found }.into()),
+        (inner(), stamp(), 0..1000u32, any::<u64>()).prop_map(|((op, made), stamp, merged, outcome)| Replay {
+            op,
+            stamp,
+            made,
+            merged,
+            outcome
+        }
+        .into()),
+    ]
 }
 
 fn lock_op() -> impl Strategy<Value = Op> {
@@ -194,6 +214,7 @@ pub(crate) fn query() -> impl Strategy<Value = Query> {
     prop_oneof![
         (ino(), entry).prop_map(|(dir, name)| Lookup { dir, name }.into()),
         ino().prop_map(|ino| GetAttr { ino }.into()),
+        Just(GetTerms {}.into()),
         ino().prop_map(|ino| ReadLink { ino }.into()),
         (ino(), any::<u64>(), 0..=1024u32, any::<bool>()).prop_map(|(ino, after, max, attrs)| ReadDir {
             ino,

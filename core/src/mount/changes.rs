@@ -1,0 +1,190 @@
+//! The way of a change through the machine: the mount makes it by itself, or waits for the log.
+//!
+//! ```text
+//!   change --+-- all its objects are delegated --> records, answer --> journal --> Replay
+//!            +-- they are worth asking for --------------------------> journal --> Delegate --reply--> again
+//!            +-- else -----------------------------------------------> journal --> command ---reply--> answer
+//! ```
+
+use super::MountMachine;
+use super::call::{Call, CallId, Done, Running};
+use super::delegations::{Change, Outcome, Report};
+use super::io::{Durable, Output};
+use super::under_way::{JOURNAL, RENEWAL};
+use crate::meta::Op;
+use crate::meta::ops::GetTerms;
+use crate::session::Reply;
+use crate::types::{Cred, Errno, Ino, Object};
+
+/// If more objects than this are leaving, the mount looks at them only with each tick.
+const FEW_LEAVING: usize = 64;
+
+impl MountMachine {
+    /// Goes on with a call that needs a command or a slice.
+    pub(super) fn change(&mut self, id: CallId) {
+        let (now, Some(running)) = (self.now, self.calls.get(id)) else { return };
+        let (cred, has_command) = (running.cred.clone(), running.command().is_some());
+        let Some(op) = running.change() else { return self.put(id) };
+        if self.delegations.are_off() {
+            return if has_command { self.journal.push(id, cred, op) } else { self.put(id) };
+        }
+        if self.delegations.reports_loss(&op, &self.copies) {
+            return self.finish(id, Err(Errno::EIO));
+        }
+        if self.delegations.is_short_copy(&op, &self.copies) {
+            return self.finish(id, Err(Errno::EXDEV));
+        }
+        let used = self.delegations.used_by(&op, &self.copies);
+        if !self.may_change(&op, &used) {
+            return self.park(id);
+        }
+        match self.delegations.predict(&cred, &op, now) {
+            Outcome::Change(_) if self.journal.is_full() => self.park(id),
+            Outcome::Change(change) => self.change_ahead(id, cred, change, used),
+            Outcome::Fails(errno) => self.finish(id, Err(errno)),
+            Outcome::NeedsGroups => self.out.push(Output::Groups { call: id }),
+            Outcome::Unknown => match self.delegations.ask_for(&op, &self.copies, now) {
+                Some(request) => {
+                    self.journal.push(JOURNAL, Cred::ROOT, request);
+                    self.park(id);
+                }
+                None if has_command => self.journal.push(id, cred, self.delegations.forward(op, used, now)),
+                None => self.put(id),
+            },
+        }
+        self.copies.lease.will_be_used(now);
+        self.renew_lease();
+    }
+
+    fn put(&mut self, id: CallId) {
+        self.out.extend(self.calls.put(id, self.session.id(), self.now));
+    }
+
+    pub(super) fn park(&mut self, id: CallId) {
+        self.calls.parked.insert(id);
+    }
+
+    /// Whether an operation may change the delegated ones among these objects now.
+    fn may_change(&mut self, op: &Op, used: &[Ino]) -> bool {
+        let records = &self.delegations.records;
+        if used.iter().any(|ino| records.is_busy(*ino)) {
+            return false;
+        }
+        let held: Vec<Ino> = used.iter().copied().filter(|ino| records.holds(*ino)).collect();
+        if let [one, other] = op.names()[..]
+            && held.contains(&one.0) != held.contains(&other.0)
+        {
+            let names = if held.contains(&one.0) { [one, other] } else { [other, one] };
+            let [own, shared] = names.map(|(dir, name)| Object::Entry(dir, name.clone()));
+            if !self.with_kernel(|kernel, mount| kernel.lets_move(&own, &shared, mount)) {
+                self.delegations.give_up(own.ino(), self.now);
+                return false;
+            }
+        }
+        self.with_kernel(|kernel, mount| held.iter().all(|ino| kernel.lets_change(op, *ino, mount)))
+    }
+
+    fn change_ahead(&mut self, id: CallId, cred: Cred, Change { answer, replay, records }: Change, mut used: Vec<Ino>) {
+        used.extend(replay.made);
+        self.delegations.use_number(replay.made);
+        self.delegations.records.keep(records, self.now);
+        self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay.op, &used, mount));
+        replay.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));
+        self.journal.record(cred, replay, used.into_iter());
+        self.out.push(Output::Ahead(id));
+        self.go_on(id, |running| running.changed(answer));
+    }
+
+    /// Returns the outcome of an `fsync` or a close that need not wait.
+    pub(super) fn settle_sync(&mut self, call: &Call) -> Option<Result<Done, Errno>> {
+        let (ino, report) = match *call {
+            Call::Sync { ino } => (Some(ino), Report::Sync),
+            Call::Close(handle) => (self.handles.written_by(handle), Report::Close),
+            _ => return None,
+        };
+        if ino.is_some_and(|ino| self.delegations.losses.report(ino, report)) {
+            return Some(Err(Errno::EIO));
+        }
+        let waits = report == Report::Sync || ino.is_some() && self.delegations.durable == Durable::Close;
+        (!waits || self.journal.is_applied()).then_some(Ok(Done::Nothing))
+    }
+
+    /// Sends the commands that are due. The copies that the node would recall for a command go back first.
+    pub(super) fn send_journal(&mut self) {
+        let (now, Some(session)) = (self.now, self.session.id()) else { return };
+        if self.session.is_up() && self.delegations.renews(!self.journal.is_applied(), now) {
+            self.session.withdraw_question(RENEWAL);
+            self.ask_node(RENEWAL, Cred::ROOT, GetTerms {}.into(), false);
+        }
+        if let Some(request) = self.delegations.reserve(now) {
+            self.journal.push(JOURNAL, Cred::ROOT, request);
+        }
+        self.journal.flush_if_due(now);
+        while let Some(entry) = self.journal.next(|weight| self.session.commands().has_room(weight)) {
+            if entry.call != JOURNAL && self.calls.get(entry.call).is_none() {
+                // The call has given up meanwhile.
+                self.delegations.unpin(&entry.op, now);
+                continue;
+            }
+            if self.session.is_up() {
+                self.with_kernel(|kernel, mount| kernel.give_back_before(&entry.op, mount));
+            }
+            self.journal.sends(&entry, self.session.commands().next_number());
+            self.session.send(entry.call, self.copies.says(), entry.cred, entry.op, now, &mut self.out);
+        }
+        self.journal.upload(self.delegations.lease.has_rules, || self.calls.next_slice(session), now, &mut self.out);
+    }
+
+    pub(super) fn replied(&mut self, replies: Vec<(u64, Reply)>) {
+        let now = self.now;
+        for (number, reply) in replies {
+            let Some(sent) = self.session.replied(number, now) else { continue };
+            self.journal.replied(number);
+            let reply = self.delegations.replied(&sent.command.op, reply, now);
+            self.delegations.check_lease(self.copies.lease.until(), now);
+            if sent.call != JOURNAL {
+                self.with_kernel(|kernel, mount| kernel.changed(&sent, mount));
+                sent.command.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));
+                self.go_on(sent.call, |running| running.replied(reply, now));
+            }
+        }
+        self.copies.drop_left();
+        while let Some(id) = self.journal.next_waiting() {
+            self.journal_applied(id);
+        }
+        self.wake();
+    }
+
+    /// Goes on with everything that may have waited for a reply or for the kernel.
+    pub(super) fn wake(&mut self) {
+        if self.delegations.count_leaving() <= FEW_LEAVING {
+            self.return_delegations();
+        }
+        std::mem::take(&mut self.calls.parked).into_iter().for_each(|id| self.fetch(id));
+    }
+
+    /// Returns the leaving objects that the kernel has forgotten.
+    pub(super) fn return_delegations(&mut self) {
+        let leaving = self.delegations.ready_to_leave(self.now);
+        if !leaving.is_empty() {
+            let forgotten = self.with_kernel(|kernel, mount| kernel.let_go(leaving, mount));
+            for command in self.delegations.leave(&forgotten) {
+                self.journal.push(JOURNAL, Cred::ROOT, command.into());
+            }
+        }
+    }
+
+    /// Drops the delegations and the journal of a session that is over. Returns the objects whose changes may be lost,
+    /// and the calls that fail because they come after these changes.
+    pub(super) fn lose_journal(&mut self) -> (Vec<Ino>, Vec<CallId>) {
+        self.session.withdraw_question(RENEWAL);
+        let (unsaved, waited) = self.journal.end();
+        let delegated = self.delegations.end(&unsaved);
+        self.with_kernel(|kernel, mount| kernel.let_go(delegated, mount));
+
+        self.calls.parked.extend(waited);
+        let fails = |id: &CallId| !unsaved.is_empty() && !self.calls.get(*id).is_none_or(Running::only_reads);
+        let failing = self.calls.parked.iter().copied().filter(fails).collect();
+        (unsaved, failing)
+    }
+}

@@ -1,0 +1,54 @@
+//! The lease under which the mount uses its delegations, and the cluster's date, which comes with it.
+
+use crate::meta::Terms;
+use crate::mount::copies::lease_end;
+use crate::types::Stamp;
+
+/// The interval between renewals, and the time after which an unanswered one is replaced.
+const RENEW_US: u64 = 250_000;
+const LOST_US: u64 = 750_000;
+/// The most by which the mount's idea of the date may lag.
+const LAG_NS: i128 = 1_000_000_000;
+
+#[derive(Default)]
+pub(crate) struct Lease {
+    pub(crate) until: u64,
+    pub(crate) has_rules: bool,
+    asked: u64,
+    is_asking: bool,
+    /// The cluster's date when this mount's clock showed 0, and the newest timestamp, in nanoseconds.
+    began: i128,
+    newest: i128,
+}
+
+impl Lease {
+    /// Whether the lease is to be renewed now. No answer to an earlier question may be taken after that.
+    pub(super) fn renew(&mut self, now: u64) -> bool {
+        let is_due = self.asked == 0 || now >= self.asked + if self.is_asking { LOST_US } else { RENEW_US };
+        if is_due {
+            (self.asked, self.is_asking) = (now, true);
+        }
+        is_due
+    }
+
+    pub(crate) fn came(&mut self, terms: Terms, now: u64) {
+        (self.until, self.has_rules, self.is_asking) = (lease_end(self.asked, terms.lasts), terms.has_rules, false);
+        self.began = terms.date.as_nanos() - i128::from(now) * 1_000;
+    }
+
+    fn date(&self, now: u64) -> i128 {
+        self.began + i128::from(now) * 1_000
+    }
+
+    /// Notes a timestamp that a program has seen. Its later changes get later ones, as `make` expects.
+    pub(crate) fn saw(&mut self, stamp: Stamp, now: u64) {
+        if stamp.as_nanos() < self.date(now) + LAG_NS {
+            self.newest = self.newest.max(stamp.as_nanos());
+        }
+    }
+
+    pub(super) fn next_stamp(&mut self, now: u64) -> Stamp {
+        self.newest = self.date(now).max(self.newest + 1);
+        Stamp::from_nanos(self.newest)
+    }
+}

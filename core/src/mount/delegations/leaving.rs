@@ -1,0 +1,109 @@
+//! The end of delegations: by a recall, by disuse, with the lease, or with the session.
+
+use super::Delegations;
+use crate::limits::DELEGATED_AT_ONCE;
+use crate::meta::ops::Return;
+use crate::mount::io::Durable;
+use crate::mount::records::Delegated;
+use crate::types::{Ino, Kind};
+use std::collections::BTreeSet;
+
+/// The time after which an unused object is returned: as a rule, if it has no name, and with the recall of another one.
+const UNUSED_US: u64 = 10_000_000;
+const UNLINKED_US: u64 = 1_200_000;
+const WITH_A_RECALL_US: u64 = 200_000;
+const SWEEP_US: u64 = 200_000;
+
+impl Delegations {
+    /// Closes the records if the lease is over. The kernel keeps answers until `copies_until`, which the lease must
+    /// cover too.
+    pub(crate) fn check_lease(&mut self, copies_until: u64, now: u64) {
+        let is_over = now >= self.lease.until || copies_until > self.lease.until || self.durable == Durable::Op;
+        self.is_ending = !self.records.is_empty() && (self.is_ending || is_over);
+        self.records.are_closed = self.is_ending || now < self.closed_until;
+    }
+
+    /// Neither uses nor returns anything until then, because the mount no longer knows what its kernel has.
+    pub(crate) fn close_until(&mut self, until: u64, now: u64) {
+        self.closed_until = self.closed_until.max(until);
+        self.records.are_closed |= now < until;
+    }
+
+    /// Has an object returned, and not asked for again for a while.
+    pub(crate) fn give_up(&mut self, ino: Ino, now: u64) {
+        self.leaving.insert(ino);
+        self.habits.leave_alone(ino, now);
+    }
+
+    /// Has objects returned that another mount waits for. That mount will probably look at their neighbours next, so
+    /// the files in them go too, and so does everything that is not in use.
+    pub(crate) fn recalled(&mut self, mut inos: Vec<Ino>, now: u64) {
+        inos.retain(|ino| (self.records.holds(*ino) || self.records.is_busy(*ino)) && !self.leaving.contains(ino));
+        for &ino in &inos {
+            self.give_up(ino, now);
+            if let Some(inode) = self.records.inode(ino) {
+                self.habits.leave_alone(inode.parent, now);
+            }
+            self.leaving.extend(self.records.files_in(ino).filter(|file| self.records.holds(*file)));
+        }
+        if !inos.is_empty() {
+            self.let_go(|object| object.used + WITH_A_RECALL_US <= now);
+        }
+    }
+
+    fn let_go(&mut self, goes: impl Fn(&Delegated) -> bool) {
+        self.leaving.extend(self.records.iter().filter(|(_, object)| goes(object)).map(|(ino, _)| ino));
+    }
+
+    /// Has unused objects returned, and the least recently used quarter if there are too many.
+    pub(crate) fn sweep(&mut self, now: u64) {
+        if self.is_ending {
+            return self.let_go(|_| true);
+        }
+        if now < self.swept + SWEEP_US {
+            return;
+        }
+        self.swept = now;
+        self.habits.sweep(now);
+        self.let_go(|object| object.used + if object.inode.nlink == 0 { UNLINKED_US } else { UNUSED_US } <= now);
+        if self.records.fill(6) {
+            let mut used: Vec<u64> = self.records.iter().map(|(_, object)| object.used).collect();
+            let old = *used.select_nth_unstable(self.records.count() / 4).1;
+            self.let_go(|object| object.used <= old);
+        }
+    }
+
+    pub(crate) fn count_leaving(&self) -> usize {
+        self.leaving.len()
+    }
+
+    /// Returns the objects that can go as soon as the kernel has forgotten them.
+    pub(crate) fn ready_to_leave(&self, now: u64) -> Vec<Ino> {
+        self.leaving.difference(&self.records.pinned).copied().take_while(|_| now >= self.closed_until).collect()
+    }
+
+    /// Drops the records of these objects. Returns the commands that return them.
+    pub(crate) fn leave(&mut self, inos: &[Ino]) -> Vec<Return> {
+        inos.iter().for_each(|ino| _ = self.leaving.remove(ino));
+        let command = |inos: &[Ino]| {
+            let (dirs, others) = inos.iter().partition(|ino| self.records.remove(**ino) == Some(Kind::Directory));
+            Return { dirs, others }
+        };
+        inos.chunks(DELEGATED_AT_ONCE).map(command).collect()
+    }
+
+    /// Drops everything that belonged to the session. Returns the objects that were delegated.
+    pub(crate) fn end(&mut self, unsaved: &[Ino]) -> Vec<Ino> {
+        // Programs also sync and publish whole trees.
+        let mut lost = BTreeSet::new();
+        for mut ino in unsaved.iter().copied() {
+            while lost.insert(ino) {
+                ino = self.records.inode(ino).map_or(Ino::ROOT, |inode| inode.parent);
+            }
+        }
+        lost.into_iter().for_each(|ino| self.losses.add(ino));
+        let Delegations { durable, losses, closed_until, records, .. } = std::mem::take(self);
+        *self = Delegations { durable, losses, closed_until, ..Delegations::default() };
+        records.iter().map(|(ino, _)| ino).collect()
+    }
+}

@@ -1,0 +1,273 @@
+//! # The objects that this mount holds exclusively
+//!
+//! The mount changes a [delegated](crate::meta::delegation) object by itself. This part keeps the objects, and decides
+//! how a change is made: it is predicted, it asks for a delegation first, or it goes to the log and waits.
+//!
+//! ```text
+//!   made here, or changed twice --> held --recalled, unused--> leaving --the kernel has forgotten it--> Return
+//!                                   |  ^
+//!                           Forward v  | its reply
+//!                                  pinned
+//! ```
+//! A leaving object is still used, but the kernel may keep nothing new of it.
+//!
+//! Invariants:
+//! * records are used only while the lease lasts. If it ends, everything is returned;
+//! * one command at a time pins an object, and nothing else uses or returns the object meanwhile.
+
+mod habits;
+mod lease;
+mod leaving;
+mod losses;
+mod predict;
+
+pub(super) use losses::Report;
+pub(super) use predict::{Change, Outcome};
+
+use super::copies::Copies;
+use super::io::Durable;
+use super::records::Records;
+use crate::limits::{DELEGATED_AT_ONCE, INLINE_WRITE_MAX, RESERVED_AT_ONCE};
+use crate::meta::ops::{Delegate, Forward, Reserve, Write, WriteData};
+use crate::meta::{Answer, Memory, Op, delegation};
+use crate::session::Reply;
+use crate::types::{Attr, Cred, Errno, Ino, Name, Object, Version};
+use habits::Habits;
+use lease::Lease;
+use losses::Losses;
+use predict::{is_dense, makes_an_object};
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+
+/// The lease is renewed for this long after the last change.
+const ACTIVE_US: u64 = 10_000_000;
+const HINTS_MAX: usize = 64;
+
+#[derive(Default)]
+pub(super) struct Delegations {
+    pub(super) durable: Durable,
+    /// Whether the cluster's version knows delegations.
+    pub(super) are_offered: bool,
+    pub(super) records: Records,
+    pub(super) lease: Lease,
+    pub(super) losses: Losses,
+    habits: Habits,
+    /// The reserved inode numbers that were not used yet, and whether more were asked for.
+    numbers: VecDeque<Range<u64>>,
+    is_reserving: bool,
+    /// The latest names in shared directories that referred to delegated or lost objects.
+    hints: VecDeque<(Ino, Name, Ino)>,
+    leaving: BTreeSet<Ino>,
+    /// Whether everything is being returned.
+    is_ending: bool,
+    /// The time until which the kernel may know things that the mount has lost track of.
+    closed_until: u64,
+    active_until: u64,
+    swept: u64,
+}
+
+/// Changes.
+impl Delegations {
+    /// Whether changes can go to the log without a look at this part.
+    pub(super) fn are_off(&self) -> bool {
+        self.durable == Durable::Op && self.are_none()
+    }
+
+    pub(super) fn are_none(&self) -> bool {
+        self.records.is_empty() && self.records.pinned.is_empty()
+    }
+
+    fn may_grow(&self, now: u64) -> bool {
+        self.durable != Durable::Op && now < self.lease.until && !self.records.are_closed && !self.records.fill(8)
+    }
+
+    /// Returns the files and directories that an operation uses, as far as the mount knows what its names refer to.
+    pub(super) fn used_by(&self, op: &Op, copies: &Copies) -> Vec<Ino> {
+        let mut used = op.uses(&Memory::default()).unwrap_or_default();
+        op.names().into_iter().for_each(|(dir, name)| used.extend(self.found_by(dir, name, copies)));
+        used.sort_unstable();
+        used.dedup();
+        used
+    }
+
+    fn found_by(&self, dir: Ino, name: &Name, copies: &Copies) -> Vec<Ino> {
+        if self.records.holds(dir) {
+            return Vec::from_iter(self.records.found_by(dir, name).map(|entry| entry.ino));
+        }
+        let hinted = self.hints.iter().filter(|hint| (hint.0, &hint.1) == (dir, name)).map(|hint| hint.2);
+        hinted.chain(copies.found_by(&Object::Entry(dir, name.clone()))).collect()
+    }
+
+    /// Notes that a name may refer to this object. Without the hint, a change of the name is refused at first.
+    pub(super) fn hint(&mut self, dir: Ino, name: &Name, ino: Ino) {
+        if !self.records.holds(dir) && (self.records.holds(ino) || self.losses.has(ino, Report::Publish)) {
+            self.hints.retain(|hint| (hint.0, &hint.1, hint.2) != (dir, name, ino));
+            self.hints.truncate(HINTS_MAX - 1);
+            self.hints.push_front((dir, name.clone(), ino));
+        }
+    }
+
+    /// Whether an operation fails, because it builds on changes that were lost.
+    pub(super) fn reports_loss(&mut self, op: &Op, copies: &Copies) -> bool {
+        let (inos, report) = match op {
+            Op::Rename(rename) => (self.found_by(rename.dir, &rename.name, copies), Report::Publish),
+            Op::Link(link) => (vec![link.ino], Report::Publish),
+            Op::Write(write) => (vec![write.ino], Report::Write),
+            _ => return false,
+        };
+        inos.into_iter().any(|ino| self.losses.report(ino, report))
+    }
+
+    /// Whether an operation copies a short file into a new one. Such files share no slices, and if the copy is refused,
+    /// the kernel reads and writes by itself, which needs no commit.
+    pub(super) fn is_short_copy(&self, op: &Op, copies: &Copies) -> bool {
+        let Op::CopyRange(copy) = op else { return false };
+        let source = self.records.inode(copy.from).or_else(|| copies.inode(copy.from));
+        self.records.inode(copy.to).is_some_and(|target| target.size == 0)
+            && source.is_some_and(|source| is_dense(source) && source.size <= INLINE_WRITE_MAX as u64)
+    }
+
+    pub(super) fn predict(&mut self, cred: &Cred, op: &Op, now: u64) -> Outcome {
+        self.active_until = now + ACTIVE_US;
+        self.habits.count_change(matches!(op, Op::Unlink(_) | Op::Rmdir(_)));
+        let made = self.number_for(op, now);
+        predict::predict(&self.records, cred, op, self.lease.next_stamp(now), made)
+    }
+
+    fn number_for(&self, op: &Op, now: u64) -> Option<Ino> {
+        self.numbers.front().map(|free| Ino(free.start)).filter(|_| makes_an_object(op) && self.may_grow(now))
+    }
+
+    pub(super) fn use_number(&mut self, made: Option<Ino>) {
+        if let (Some(made), Some(free)) = (made, self.numbers.front_mut()) {
+            free.start = made.0 + 1;
+            self.numbers.retain(|free| !free.is_empty());
+        }
+    }
+
+    /// Returns the command that asks for the objects of an operation, if that is worth it.
+    pub(super) fn ask_for(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
+        let subject = match op {
+            Op::Write(Write { ino, data: WriteData::Inline(_), .. }) => *ino,
+            op => op.names().last()?.0,
+        };
+        // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
+        let is_small = |dir| copies.inode(dir).is_some_and(|dir| dir.size <= DELEGATED_AT_ONCE as u64);
+        let takes_files = self.habits.removes_a_tree() && matches!(op, Op::Unlink(_));
+        let is_useful =
+            if self.records.holds(subject) { takes_files } else { matches!(op, Op::Write(_)) || is_small(subject) };
+        if subject == Ino::ROOT || !is_useful || !self.may_grow(now) || !self.habits.asks_for(subject, now) {
+            return None;
+        }
+        let mut inos = self.used_by(op, copies);
+        if takes_files {
+            inos.extend(self.records.files_in(subject).chain(copies.files_in(subject)));
+        }
+        let Delegations { records, habits, leaving, .. } = self;
+        let is_wanted = |ino: &Ino| *ino != Ino::ROOT && !habits.is_quiet(*ino, now) && !leaving.contains(ino);
+        let inos = inos.into_iter().filter(is_wanted).filter(|ino| !records.holds(*ino) && records.pinned.insert(*ino));
+        let inos: Vec<Ino> = inos.take(DELEGATED_AT_ONCE).collect();
+        (!inos.is_empty()).then(|| Delegate { inos }.into())
+    }
+
+    /// Returns the command for an operation that waits for the log, and pins the objects that it uses.
+    pub(super) fn forward(&mut self, op: Op, used: Vec<Ino>, now: u64) -> Op {
+        let (held, others): (Vec<Ino>, _) = used.into_iter().partition(|ino| self.records.holds(*ino));
+        let found = if op.names().is_empty() { Vec::new() } else { others };
+        let is_watched = op.names().iter().any(|(dir, _)| self.habits.is_quiet(*dir, now));
+        let made = self.number_for(&op, now).filter(|_| !is_watched);
+        if held.is_empty() && made.is_none() {
+            return op;
+        }
+        self.use_number(made);
+        self.records.pinned.extend(held.iter().chain(&made));
+        Forward { op: Box::new(op), made, held, found }.into()
+    }
+}
+
+/// Replies and answers.
+impl Delegations {
+    /// Takes the records from the reply to a command. Returns the reply for the program.
+    pub(super) fn replied(&mut self, op: &Op, mut reply: Reply, now: u64) -> Reply {
+        if let Reply::Done(Answer::Records { answer, records }) = reply {
+            let Some(records) = delegation::decode(&records) else { return Reply::Failed(Errno::EIO) };
+            self.records.keep(records, now);
+            reply = Reply::Done(*answer);
+        }
+        self.unpin(op, now);
+        match (op, &reply) {
+            (Op::Reserve(_), Reply::Done(Answer::Reserved(first))) => {
+                self.numbers.push_back(first.0..first.0 + RESERVED_AT_ONCE);
+                self.is_reserving = false;
+            }
+            (_, Reply::Done(Answer::Delegated(ino))) => {
+                op.names().into_iter().for_each(|(dir, name)| self.hint(dir, name, *ino))
+            }
+            _ => op.names().into_iter().for_each(|changed| self.hints.retain(|hint| (hint.0, &hint.1) != changed)),
+        }
+        reply
+    }
+
+    /// Frees the objects of a command that was answered, or will never be sent.
+    pub(super) fn unpin(&mut self, op: &Op, now: u64) {
+        match op {
+            Op::Delegate(Delegate { inos }) => {
+                for ino in inos {
+                    self.records.pinned.remove(ino);
+                    if self.records.holds(*ino) {
+                        self.habits.was_granted(*ino);
+                    }
+                }
+            }
+            Op::Forward(Forward { op, held, made, .. }) => {
+                held.iter().chain(made).for_each(|ino| _ = self.records.pinned.remove(ino));
+                self.leaving.extend(made.filter(|unused| !self.records.holds(*unused)));
+                let is_of_no_use =
+                    |file: &Ino| self.records.inode(*file).is_some_and(|file| !is_dense(file) || file.nlink == 0);
+                if let Some(file) = op.changes_bytes_of().filter(is_of_no_use) {
+                    self.give_up(file, now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Puts the mount's own attributes of delegated objects into a node's answer. Returns `false` if the mount does
+    /// not have them at the moment.
+    pub(super) fn complete(&self, reply: &mut Reply) -> bool {
+        let complete = |attr: &mut Attr| {
+            let own = || self.records.inode(attr.ino).filter(|_| !self.records.are_closed);
+            if attr.version == Version::DELEGATED
+                && let Some(own) = own()
+            {
+                *attr = own.attr(attr.ino);
+            }
+            attr.version != Version::DELEGATED
+        };
+        match reply {
+            Reply::Done(Answer::Attr(attr)) => complete(attr),
+            Reply::Done(Answer::Listing { entries, .. }) => {
+                entries.iter_mut().filter_map(|entry| entry.attr.as_mut()).all(complete)
+            }
+            _ => true,
+        }
+    }
+
+    /// Whether the kernel may keep what it is told of this object.
+    pub(super) fn covers(&self, ino: Ino) -> bool {
+        self.records.holds(ino) && !self.records.is_busy(ino) && !self.leaving.contains(&ino)
+    }
+
+    /// Whether the lease is to be renewed now. The renewal also shows that a mount with a journal is alive.
+    pub(super) fn renews(&mut self, has_journal: bool, now: u64) -> bool {
+        self.are_offered && (now < self.active_until || has_journal || !self.are_none()) && self.lease.renew(now)
+    }
+
+    /// Returns the command that reserves more numbers, if they are running out.
+    pub(super) fn reserve(&mut self, now: u64) -> Option<Op> {
+        let left: u64 = self.numbers.iter().map(|free| free.end - free.start).sum();
+        let reserves = !self.is_reserving && left < RESERVED_AT_ONCE / 2 && self.may_grow(now);
+        self.is_reserving |= reserves;
+        reserves.then(|| Reserve {}.into())
+    }
+}

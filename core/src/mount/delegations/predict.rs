@@ -1,0 +1,122 @@
+//! Carries out an operation over the mount's own records, with the same code as a node.
+
+use crate::limits::REPLAYED_WRITE_MAX;
+use crate::meta::ops::{Create, Rename, RenameHow, Replay, SliceRef, Write, WriteAt, WriteData};
+use crate::meta::{Answer, Content, Extent, Fault, Inode, Key, Op, Stop, Store, Txn, Value, Volume};
+use crate::mount::records::Records;
+
+use crate::types::{ClusterId, Cred, Errno, Ino, Kind, NodeId, SessionId, SliceId, Stamp};
+use std::collections::BTreeMap;
+
+pub(crate) enum Outcome {
+    /// The operation succeeds.
+    Change(Change),
+    Fails(Errno),
+    /// The outcome depends on the groups of the caller.
+    NeedsGroups,
+    /// Only a node can tell.
+    Unknown,
+}
+
+pub(crate) struct Change {
+    pub(crate) answer: Answer,
+    pub(crate) replay: Replay,
+    pub(crate) records: BTreeMap<Key, Option<Value>>,
+}
+
+pub(super) fn makes_an_object(op: &Op) -> bool {
+    matches!(op, Op::Create(_) | Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_))
+}
+
+/// Whether an object has no holes. Only then is the allocated size after a write known without the extents.
+pub(super) fn is_dense(inode: &Inode) -> bool {
+    inode.kind != Kind::File || inode.allocated == inode.size && inode.covers == 0
+}
+
+/// Runs an operation. `made` is the number for the object that it makes.
+pub(super) fn predict(records: &Records, cred: &Cred, op: &Op, stamp: Stamp, made: Option<Ino>) -> Outcome {
+    let Some(stand_in) = stand_in(records, op).filter(|op| makes_an_object(op) == made.is_some()) else {
+        return Outcome::Unknown;
+    };
+    let mut replay = Replay { op: Box::new(stand_in), stamp, made, merged: 0, outcome: 0 };
+    let state = State { records, made };
+    let mut txn = Txn::new(&state, stamp);
+    let answer;
+    (answer, replay.outcome) = match replay.carry_out(&mut txn, cred) {
+        Ok(done) => done,
+        Err(Stop::Errno(errno)) => return Outcome::Fails(errno),
+        Err(Stop::NeedGroups) => return Outcome::NeedsGroups,
+        Err(Stop::Fault(_)) => return Outcome::Unknown,
+    };
+    if let (Op::Write(write), Answer::Written { offset, .. }) = (op, &answer) {
+        *replay.op = Write { at: WriteAt::Offset(*offset), ..write.clone() }.into();
+    }
+    let records = txn.into_changes();
+    match op.changes_bytes_of().and_then(|file| records.get(&Key::Inode(file))) {
+        Some(Some(Value::Inode(file))) if !is_dense(file) => Outcome::Unknown,
+        _ => Outcome::Change(Change { answer, replay, records }),
+    }
+}
+
+/// Returns an operation with the same effect on the records, if the mount may decide this one.
+fn stand_in(records: &Records, op: &Op) -> Option<Op> {
+    match op {
+        // A slice of the same length costs no copy of the bytes.
+        Op::Write(write @ Write { data: WriteData::Inline(bytes), at: WriteAt::Offset(_) | WriteAt::End, .. }) => {
+            let id = SliceId { session: SessionId::CLUSTER, number: 0 };
+            let data = WriteData::Slice(SliceRef { id, len: bytes.len() as u32, nodes: vec![NodeId(0)] });
+            (1..=REPLAYED_WRITE_MAX).contains(&bytes.len()).then(|| Write { data, ..*write }.into())
+        }
+        Op::Create(create) if records.found_by(create.dir, &create.name).is_none() => {
+            Some(Create { truncate: false, ..create.clone() }.into())
+        }
+        // The nodes must always know the parents of directories, so that no rename makes a loop.
+        Op::Rename(Rename {
+            dir,
+            new_dir,
+            how: RenameHow::Replace | RenameHow::NoReplace | RenameHow::Exchange,
+            ..
+        }) => {
+            let mut moved = op.names().into_iter().filter_map(|(dir, name)| records.found_by(dir, name));
+            (dir == new_dir || moved.all(|entry| entry.kind != Kind::Directory)).then(|| op.clone())
+        }
+        Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_) | Op::Link(_) | Op::Unlink(_) | Op::Rmdir(_) => Some(op.clone()),
+        Op::SetAttr(_) | Op::SetXattr(_) | Op::RemoveXattr(_) => Some(op.clone()),
+        _ => None,
+    }
+}
+
+/// The records, and placeholders for those parts of the state on which no inode and no answer depends.
+struct State<'r> {
+    records: &'r Records,
+    made: Option<Ino>,
+}
+
+impl Store for State<'_> {
+    fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
+        match key {
+            Key::Volume => {
+                let (cluster, next_ino, next_session) = (ClusterId(0), Ino(0), SessionId(0));
+                Ok(Some(Value::Volume(Volume { cluster, next_ino, next_session, inodes: 0, allocated: u64::MAX / 2 })))
+            }
+            Key::Slice(_) => Ok(None),
+            Key::Inode(ino) if self.made == Some(*ino) => Ok(None),
+            key => match self.records.get(key)? {
+                // An orphan may be freed before the change arrives.
+                Some(Value::Inode(Inode { nlink: 0, .. })) => Err(Fault::Key(key.clone())),
+                value => Ok(value),
+            },
+        }
+    }
+
+    /// Shows a file without holes as a single extent.
+    fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
+        if let Key::Extent(ino, _) = *from
+            && let Some(file) = self.records.inode(ino).filter(|file| is_dense(file))
+        {
+            let whole = (Key::Extent(ino, file.size), Value::Extent(Extent { start: 0, content: Content::Zero }));
+            return Ok([whole].into_iter().filter(|(key, _)| (from..to).contains(&key)).take(max).collect());
+        }
+        self.records.range(from, to, max)
+    }
+}

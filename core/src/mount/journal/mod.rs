@@ -1,0 +1,237 @@
+//! # The journal: all commands of the mount, in one order
+//!
+//! A command gets its position when it enters, and is sent when all earlier ones were. If a program waits for it, it is
+//! due at once. Changes that the mount has made ahead gather for [`GATHER_US`].
+//!
+//! ```text
+//!   applied | sent, without a reply | due: waits for its slice, or for the window | gathering
+//! ```
+//! A write that continues the last entry is merged into it. Nothing else is merged, and nothing is reordered.
+//!
+//! Invariants:
+//! * the state has a prefix of the mount's changes. So names never get ahead of bytes, whenever the mount dies;
+//! * the reply to a command shows that all earlier ones were applied as predicted.
+
+mod uploads;
+
+use super::call::CallId;
+use super::io::{Output, SliceFault};
+use super::under_way::JOURNAL;
+use crate::limits::{INLINE_WRITE_MAX, JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX};
+use crate::meta::Op;
+use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
+use crate::types::{Cred, Ino, NodeId, SliceId};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use uploads::{Upload, Uploads};
+
+/// The time between two sendings of changes that nobody waits for.
+const GATHER_US: u64 = 10_000;
+
+#[derive(Default)]
+pub(super) struct Journal {
+    unsent: VecDeque<Entry>,
+    /// The write at the end, while more may be merged into it.
+    open: Option<Open>,
+    uploads: Uploads,
+    sent: VecDeque<Sent>,
+    /// The positions of the last entry, the last one that no program waits for, the last due and the last applied one.
+    last: u64,
+    last_own: u64,
+    due: u64,
+    applied: u64,
+    /// The time from which gathered changes are due.
+    gathers_until: u64,
+    /// The data of the writes that were made ahead and are not applied yet.
+    bytes: usize,
+    /// The position of each object's last change.
+    changed: BTreeMap<Ino, u64>,
+    /// The calls that wait until a position is applied.
+    waiting: BTreeSet<(u64, CallId)>,
+}
+
+pub(super) struct Entry {
+    pub(super) call: CallId,
+    pub(super) cred: Cred,
+    pub(super) op: Op,
+    position: u64,
+    bytes: usize,
+    lacks_slice: bool,
+}
+
+struct Open {
+    end: u64,
+    pieces: Vec<Bytes>,
+}
+
+struct Sent {
+    number: u64,
+    position: u64,
+    bytes: usize,
+}
+
+impl Entry {
+    fn set_data(&mut self, data: WriteData) {
+        if let Op::Replay(replay) = &mut self.op
+            && let Op::Write(write) = &mut *replay.op
+        {
+            write.data = data;
+        }
+    }
+}
+
+/// Entering.
+impl Journal {
+    pub(super) fn is_full(&self) -> bool {
+        self.unsent.len() + self.sent.len() >= JOURNAL_COMMANDS_MAX || self.bytes >= JOURNAL_BYTES_MAX
+    }
+
+    /// Adds a command that is due at once.
+    pub(super) fn push(&mut self, call: CallId, cred: Cred, op: Op) {
+        self.append(call, cred, op, 0);
+        self.due = self.last;
+    }
+
+    /// Adds a change of these objects that the mount has made ahead.
+    pub(super) fn record(&mut self, cred: Cred, replay: Replay, inos: impl Iterator<Item = Ino>) {
+        if let Op::Write(Write { at: WriteAt::Offset(offset), data: WriteData::Inline(data), .. }) = &*replay.op {
+            self.bytes += data.len();
+            if self.merge(&cred, &replay, data).is_none() {
+                let (bytes, open) = (data.len(), Open { end: offset + data.len() as u64, pieces: vec![data.clone()] });
+                self.append(JOURNAL, cred, replay.into(), bytes);
+                self.open = Some(open);
+            }
+        } else {
+            self.append(JOURNAL, cred, replay.into(), 0);
+        }
+        self.changed.extend(inos.map(|ino| (ino, self.last)));
+    }
+
+    fn append(&mut self, call: CallId, cred: Cred, op: Op, bytes: usize) {
+        self.close_write();
+        self.last += 1;
+        if call == JOURNAL {
+            self.last_own = self.last;
+        }
+        self.unsent.push_back(Entry { call, cred, op, position: self.last, bytes, lacks_slice: false });
+    }
+
+    fn merge(&mut self, cred: &Cred, next: &Replay, data: &Bytes) -> Option<()> {
+        let (open, last) = (self.open.as_mut()?, self.unsent.back_mut()?);
+        let Op::Replay(first) = &mut last.op else { return None };
+        let (Op::Write(a), Op::Write(b)) = (&*first.op, &*next.op) else { return None };
+        let continues = (a.ino, a.kill_suid, WriteAt::Offset(open.end), &last.cred) == (b.ino, b.kill_suid, b.at, cred);
+        (continues && last.bytes + data.len() <= REPLAYED_WRITE_MAX).then(|| {
+            (first.stamp, first.outcome, first.merged) = (next.stamp, next.outcome, first.merged + 1);
+            last.bytes += data.len();
+            open.end += data.len() as u64;
+            open.pieces.push(data.clone());
+        })
+    }
+
+    /// Ends the merging into the last write, and has its data stored if it is long.
+    fn close_write(&mut self) {
+        let (Some(open), Some(last)) = (self.open.take(), self.unsent.back_mut()) else { return };
+        let data = if let [one] = &open.pieces[..] { one.clone() } else { open.pieces.concat().into() };
+        if let Op::Write(write) = last.op.plain()
+            && data.len() > INLINE_WRITE_MAX
+        {
+            self.uploads.add(Upload { position: last.position, file: write.ino, data });
+            last.lacks_slice = true;
+        } else {
+            last.set_data(WriteData::Inline(data));
+        }
+    }
+}
+
+/// Sending.
+impl Journal {
+    pub(super) fn is_gathering(&self) -> bool {
+        self.due < self.last
+    }
+
+    /// Makes everything due.
+    pub(super) fn flush(&mut self) {
+        self.close_write();
+        self.due = self.last;
+    }
+
+    pub(super) fn flush_if_due(&mut self, now: u64) {
+        if self.is_gathering() && now >= self.gathers_until {
+            self.gathers_until = now + GATHER_US;
+            self.flush();
+        }
+    }
+
+    /// Has the data of due writes stored. `in_turn`: a write waits until everything before it is applied.
+    pub(super) fn upload(&mut self, in_turn: bool, name: impl FnMut() -> SliceId, now: u64, out: &mut Vec<Output>) {
+        let first = || self.unsent.front().filter(|_| self.sent.is_empty()).map_or(0, |first| first.position);
+        self.uploads.begin(if in_turn { first() } else { self.due }, name, now, out);
+    }
+
+    pub(super) fn uploaded(&mut self, id: SliceId, outcome: Result<Vec<NodeId>, SliceFault>, now: u64) {
+        if let Some((position, data)) = self.uploads.ended(id, outcome, now)
+            && let Ok(at) = self.unsent.binary_search_by_key(&position, |entry| entry.position)
+        {
+            self.unsent[at].set_data(data);
+            self.unsent[at].lacks_slice = false;
+        }
+    }
+
+    /// Takes the next command to send, if the window has room for its weight.
+    pub(super) fn next(&mut self, has_room: impl FnOnce(usize) -> bool) -> Option<Entry> {
+        let next = self.unsent.front().filter(|next| next.position <= self.due && !next.lacks_slice)?;
+        if has_room(next.op.weight() + next.cred.weight()) { self.unsent.pop_front() } else { None }
+    }
+
+    pub(super) fn sends(&mut self, &Entry { position, bytes, .. }: &Entry, number: u64) {
+        self.sent.push_back(Sent { number, position, bytes });
+    }
+
+    pub(super) fn replied(&mut self, number: u64) {
+        for sent in self.sent.drain(..self.sent.partition_point(|sent| sent.number <= number)) {
+            self.applied = sent.position;
+            self.bytes -= sent.bytes;
+        }
+    }
+}
+
+/// Waiting.
+impl Journal {
+    /// Whether the state has everything that no program waits for.
+    pub(super) fn is_applied(&self) -> bool {
+        self.last_own <= self.applied
+    }
+
+    /// Has a call wait until the changes of an object are applied, or all changes. Returns `false` if they are.
+    pub(super) fn wait(&mut self, call: CallId, of: Option<Ino>) -> bool {
+        let position = of.map_or(self.last_own, |ino| self.changed.get(&ino).copied().unwrap_or(0));
+        if position > self.applied {
+            self.flush();
+            self.waiting.insert((position, call));
+        }
+        position > self.applied
+    }
+
+    /// Takes a call whose wait is over.
+    pub(super) fn next_waiting(&mut self) -> Option<CallId> {
+        self.waiting.first().filter(|(position, _)| *position <= self.applied)?;
+        self.waiting.pop_first().map(|(_, call)| call)
+    }
+
+    pub(super) fn sweep(&mut self) {
+        self.changed.retain(|_, position| *position > self.applied);
+    }
+
+    /// Drops everything, because the session is over. Returns the objects whose changes may be lost, and the calls
+    /// that waited here.
+    pub(super) fn end(&mut self) -> (Vec<Ino>, Vec<CallId>) {
+        self.sweep();
+        let Journal { changed, unsent, waiting, .. } = std::mem::take(self);
+        let calls = unsent.iter().map(|entry| entry.call).chain(waiting.into_iter().map(|(_, call)| call));
+        (changed.into_keys().collect(), calls.filter(|call| *call != JOURNAL).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests;

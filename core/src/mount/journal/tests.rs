@@ -1,0 +1,68 @@
+use super::*;
+use crate::meta::ops::Reserve;
+use crate::types::{SessionId, Stamp};
+
+const SLICE: SliceId = SliceId { session: SessionId(1), number: 1 };
+
+fn write(journal: &mut Journal, ino: u64, offset: u64, len: usize) {
+    let (ino, at, data) = (Ino(ino), WriteAt::Offset(offset), WriteData::Inline(vec![1; len].into()));
+    let op = Box::new(Write { ino, at, data, kill_suid: false }.into());
+    journal.record(
+        Cred::ROOT,
+        Replay { op, stamp: Stamp::default(), made: None, merged: 0, outcome: 0 },
+        [ino].into_iter(),
+    );
+}
+
+/// Sends everything that is ready. Returns the number of inline bytes in each command.
+fn send(journal: &mut Journal, now: u64) -> Vec<usize> {
+    journal.flush_if_due(now);
+    journal.upload(false, || SLICE, now, &mut Vec::new());
+    let next = || journal.next(|_| true).inspect(|entry| journal.sends(entry, entry.position));
+    let inline = |entry: Entry| match entry.op.plain() {
+        Op::Write(Write { data: WriteData::Inline(bytes), .. }) => bytes.len(),
+        _ => 0,
+    };
+    std::iter::from_fn(next).map(inline).collect()
+}
+
+#[test]
+fn the_first_change_goes_at_once_and_later_ones_gather_and_merge_in_their_order() {
+    let mut journal = Journal::default();
+    write(&mut journal, 2, 0, 1);
+    assert_eq!(send(&mut journal, 0), [1]);
+    for (ino, offset, len) in [(2, 1, 2), (2, 3, 3), (3, 6, 4), (2, 6, 6), (2, 0, 7)] {
+        write(&mut journal, ino, offset, len);
+    }
+    assert!(send(&mut journal, GATHER_US - 1).is_empty());
+    assert_eq!(send(&mut journal, GATHER_US), [5, 4, 6, 7]);
+}
+
+#[test]
+fn nothing_overtakes_a_long_write_and_its_bytes_go_inline_if_no_node_takes_a_slice() {
+    for (outcome, inline) in
+        [(Ok(vec![NodeId(1)]), 0), (Err(SliceFault::Full), 100_000), (Err(SliceFault::Unreachable), 100_000)]
+    {
+        let mut journal = Journal::default();
+        write(&mut journal, 2, 0, 100_000);
+        journal.push(CallId(1), Cred::ROOT, Reserve {}.into());
+        assert!(send(&mut journal, 0).is_empty());
+        journal.uploaded(SLICE, Err(SliceFault::Unreachable), 0);
+        assert!(send(&mut journal, 1_000_000).is_empty());
+        journal.uploaded(SLICE, outcome, 4_000_000);
+        assert_eq!(send(&mut journal, 4_000_000), [inline, 0]);
+    }
+}
+
+#[test]
+fn only_replies_make_room_and_end_a_wait() {
+    let mut journal = Journal::default();
+    (0..JOURNAL_COMMANDS_MAX as u64).for_each(|file| write(&mut journal, 1 + file, 0, 1));
+    assert!(journal.wait(CallId(1), None) && journal.wait(CallId(2), Some(Ino(5))));
+    send(&mut journal, 0);
+    assert!(journal.is_full() && journal.next_waiting().is_none());
+    journal.replied(5);
+    assert_eq!((journal.is_full(), journal.next_waiting(), journal.next_waiting()), (false, Some(CallId(2)), None));
+    let (unsaved, waited) = journal.end();
+    assert_eq!((unsaved[0], waited), (Ino(6), vec![CallId(1)]));
+}

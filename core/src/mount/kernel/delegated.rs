@@ -1,0 +1,71 @@
+//! # Delegated objects in the kernel
+//!
+//! No node gives copies of a delegated object. The mount gives them to itself, so that the kernel keeps and forgets such
+//! an object by the usual rules. The mount also recalls these copies by itself: before a change, and before the return.
+
+use super::{Context, Kernel};
+use crate::meta::Op;
+use crate::mount::io::Output;
+use crate::types::{Ino, Object};
+
+impl Kernel {
+    /// Has the kernel forget what an operation changes of a delegated object. Returns whether that is done.
+    pub(crate) fn lets_change(&mut self, op: &Op, ino: Ino, mount: &mut Context<'_>) -> bool {
+        let whole = Object::Whole(ino);
+        let may_truncate = matches!(op, Op::Create(create) if create.dir != ino);
+        let changes_bytes = op.changes_bytes_of() == Some(ino);
+        if may_truncate || changes_bytes && self.pages.may_have(ino, mount.programs) {
+            if mount.copies.holds(&whole) && self.take(&whole, 0, mount) {
+                self.tell(mount);
+            }
+            return !self.leaving.contains_key(&whole);
+        }
+        let mut is_known = self.leaving.contains_key(&whole);
+        if let Some(known) = mount.copies.get_mut(&whole).map(|held| &mut held.kernel) {
+            is_known |= !known.is_over(mount.now);
+            (known.until, known.sure_until) = (0, 0);
+        }
+        if is_known {
+            mount.out.push(Output::ForgetAtOnce(ino));
+        }
+        if changes_bytes {
+            mount.copies.remove(&whole);
+        }
+        true
+    }
+
+    /// Whether a name may be moved from a delegated directory to a shared one. The kernel takes the name's time along,
+    /// so the node must know of a copy of the new name.
+    pub(crate) fn lets_move(&self, from: &Object, to: &Object, mount: &mut Context<'_>) -> bool {
+        let until = self.known_until(from, mount.copies).unwrap_or(0);
+        let copy = mount.copies.get_mut(to).map(|held| held.kernel.until = held.kernel.until.max(until));
+        copy.is_some() || until <= mount.now
+    }
+
+    /// Notes that the mount has made a change of these objects by itself.
+    pub(crate) fn changed_ahead(&mut self, op: &Op, inos: &[Ino], mount: &mut Context<'_>) {
+        self.names_changed(op, mount);
+        self.changed.extend(inos.iter().map(|ino| (*ino, mount.now)));
+    }
+
+    /// Has the kernel forget these objects. Returns those of which it knows nothing any more.
+    pub(crate) fn let_go(&mut self, mut inos: Vec<Ino>, mount: &mut Context<'_>) -> Vec<Ino> {
+        let mut free = Vec::new();
+        for object in inos.iter().flat_map(|ino| mount.copies.objects_of(*ino)).collect::<Vec<_>>() {
+            // A name may have gone with the rights of its object.
+            let Some(is_own) = mount.copies.get(&object).map(|held| held.is_own) else { continue };
+            if !self.take(&object, 0, mount) && !is_own {
+                free.push(object);
+            }
+        }
+        mount.copies.give_back(free, mount.out);
+        self.tell(mount);
+        self.give_back_rights(mount);
+        inos.retain(|ino| Object::all_of(*ino).into_iter().all(|all| self.leaving.range(all).next().is_none()));
+        inos
+    }
+
+    pub(crate) fn is_leaving(&self, object: &Object) -> bool {
+        self.leaving.contains_key(object)
+    }
+}

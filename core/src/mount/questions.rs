@@ -1,0 +1,126 @@
+//! The way of a question through the machine: the mount answers it by itself, or asks the node.
+//!
+//! The node's state lags behind the mount's own changes of delegated objects. So a question waits until the changes of
+//! its subject are applied, and the mount puts its own attributes of other delegated objects into the answer.
+
+use super::MountMachine;
+use super::ahead::NOBODY;
+use super::call::{CallId, Want};
+use super::kernel::Kernel;
+use super::session::Question;
+use super::under_way::RENEWAL;
+use crate::meta::ops::{Lookup, LookupName};
+use crate::meta::{Answer, Fact, Key, Query, Record, Value};
+use crate::session::Reply;
+use crate::types::{Cred, Ino, Name, Object};
+
+impl MountMachine {
+    pub(super) fn ask(&mut self, id: CallId, cred: Cred, query: Query) {
+        let (now, subject) = (self.now, query.subject());
+        if subject.is_some_and(|ino| self.delegations.records.is_busy(ino)) {
+            return self.park(id);
+        }
+        let reads_pages = self.calls.get(id).and_then(|running| running.call.reads_pages());
+        if let Some((file, _)) = reads_pages.filter(|(file, _)| self.delegations.records.holds(*file)) {
+            // The copy comes first, so that later writes wait for this read.
+            self.cover(Object::Whole(file), None);
+            self.calls.get_mut(id).into_iter().for_each(|running| running.is_covered(now));
+        } else if let Some(reply) = self.copies.answer(&self.delegations.records, &cred, &query, now) {
+            self.cover_answer(&query, &reply);
+            return self.go_on(id, |running| running.answered(reply, true, now));
+        }
+        if !self.journal.wait(id, subject) {
+            self.ask_for_program(id, cred, query);
+        }
+    }
+
+    /// Goes on with a call that has waited for the journal.
+    pub(super) fn journal_applied(&mut self, id: CallId) {
+        let (now, Some(running)) = (self.now, self.calls.get(id)) else { return };
+        match &running.want {
+            Some(Want::Ask(query)) => self.ask_for_program(id, running.cred.clone(), query.clone()),
+            _ => self.go_on(id, |running| running.replied(Reply::Done(Answer::Done), now)),
+        }
+    }
+
+    fn ask_for_program(&mut self, id: CallId, cred: Cred, query: Query) {
+        let for_pages = self.calls.get(id).is_some_and(|running| running.call.is_for_pages());
+        let keep = self.copies.want(&query, for_pages, self.now);
+        self.renew_lease();
+        self.ahead.missed(&query, self.now);
+        self.ask_node(id, cred, if keep { self.copies.whole_page(query) } else { query }, keep);
+        self.ask_ahead();
+    }
+
+    fn ask_ahead(&mut self) {
+        while let Some(query) = self.ahead.next(|query| self.copies.want(query, false, self.now)) {
+            self.ask_node(NOBODY, Cred::ROOT, query, true);
+        }
+    }
+
+    pub(super) fn ask_node(&mut self, call: CallId, cred: Cred, query: Query, keep: bool) {
+        let said = self.copies.says();
+        self.session.ask(Question { call, cred, query, keep, said }, self.now, &mut self.out);
+    }
+
+    pub(super) fn answered(&mut self, id: u64, mut reply: Reply, facts: Vec<Fact>) {
+        let (now, Some(Question { call, query, said, .. })) = (self.now, self.session.answered(id)) else { return };
+        if let (RENEWAL, Reply::Done(Answer::Terms(terms))) = (call, &reply) {
+            self.copies.is_heard(said);
+            return self.delegations.lease.came(*terms, now);
+        }
+        self.copies.listed(&reply, &facts);
+        self.ahead.answered(call, &query, &reply, &facts, now);
+        let kept = !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
+        if self.delegations.complete(&mut reply) {
+            // A delegated directory may have changed since the node's answer.
+            let records = &self.delegations.records;
+            let is_current = !query.subject().is_some_and(|ino| records.holds(ino))
+                && !found(&reply).is_some_and(|ino| records.is_busy(ino));
+            self.cover_answer(&query, &reply);
+            self.go_on(call, |running| running.answered(reply, kept && is_current, now));
+        } else {
+            self.park(call);
+        }
+        if self.copies.is_nearly_full() {
+            self.with_kernel(Kernel::sweep);
+        }
+        self.ask_ahead();
+    }
+}
+
+/// The copies that the mount gives itself, so that its kernel may keep delegated objects.
+impl MountMachine {
+    fn cover_answer(&mut self, query: &Query, reply: &Reply) {
+        if let Query::Lookup(Lookup { dir, name: LookupName::Name(name) }) = query {
+            self.cover_name(*dir, name);
+            if let Some(ino) = found(reply) {
+                self.delegations.hint(*dir, name, ino);
+                self.cover(Object::Rights(ino), None);
+            }
+        }
+        if let Some(ino) = found(reply) {
+            self.cover(Object::Whole(ino), None);
+        }
+    }
+
+    pub(super) fn cover_name(&mut self, dir: Ino, name: &Name) {
+        if self.delegations.records.holds(dir) {
+            let entry = self.delegations.records.found_by(dir, name).map(Value::Entry);
+            self.cover(Object::Entry(dir, name.clone()), Some(Record::Value(Key::Entry(dir, name.clone()), entry)));
+        }
+    }
+
+    fn cover(&mut self, object: Object, record: Option<Record>) {
+        let renews_record = record.is_some() && self.copies.holds(&object);
+        if renews_record || self.delegations.covers(object.ino()) && !self.kernel.is_leaving(&object) {
+            self.delegations.records.is_used(object.ino(), self.now);
+            self.copies.take_own(object, record, self.now);
+        }
+    }
+}
+
+/// Returns the object whose attributes an answer shows.
+fn found(reply: &Reply) -> Option<Ino> {
+    if let Reply::Done(Answer::Attr(attr)) = reply { Some(attr.ino) } else { None }
+}

@@ -1,0 +1,137 @@
+//! The records of the objects that are delegated to this mount: their inodes, and all names of the directories.
+//!
+//! These records are the truth, and the nodes' state follows them. The mount keeps neither the bytes of files nor
+//! extended attributes: it reads them from a node, when the journal has brought them there.
+
+use crate::limits::{DELEGATED_MAX, DELEGATED_NAMES_MAX};
+use crate::meta::{Entry, Fault, Inode, Key, Store, Value};
+use crate::types::{Cookie, Ino, Kind, Name};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub(super) struct Records {
+    objects: BTreeMap<Ino, Box<Delegated>>,
+    names: usize,
+    /// The objects whose records a command under way may bring or change.
+    pub(super) pinned: BTreeSet<Ino>,
+    /// Whether no record may be used for now.
+    pub(super) are_closed: bool,
+}
+
+pub(super) struct Delegated {
+    pub(super) inode: Inode,
+    pub(super) used: u64,
+    entries: BTreeMap<Name, Entry>,
+    listing: BTreeMap<Reverse<Cookie>, Name>,
+}
+
+impl Records {
+    pub(super) fn is_empty(&self) -> bool {
+        self.objects.is_empty()
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.objects.len()
+    }
+
+    pub(super) fn holds(&self, ino: Ino) -> bool {
+        self.objects.contains_key(&ino)
+    }
+
+    /// Whether calls that use this object have to wait.
+    pub(super) fn is_busy(&self, ino: Ino) -> bool {
+        self.pinned.contains(&ino) || self.are_closed && self.holds(ino)
+    }
+
+    /// Whether the records take more than this many eighths of their room.
+    pub(super) fn fill(&self, eighths: usize) -> bool {
+        self.objects.len() > DELEGATED_MAX / 8 * eighths || self.names > DELEGATED_NAMES_MAX / 8 * eighths
+    }
+
+    pub(super) fn inode(&self, ino: Ino) -> Option<&Inode> {
+        self.objects.get(&ino).map(|object| &object.inode)
+    }
+
+    pub(super) fn found_by(&self, dir: Ino, name: &Name) -> Option<Entry> {
+        self.objects.get(&dir)?.entries.get(name).copied()
+    }
+
+    /// Returns the objects in a directory, without its subdirectories.
+    pub(super) fn files_in(&self, dir: Ino) -> impl Iterator<Item = Ino> {
+        let entries = self.objects.get(&dir).into_iter().flat_map(|dir| dir.entries.values());
+        entries.filter(|entry| entry.kind != Kind::Directory).map(|entry| entry.ino)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Ino, &Delegated)> {
+        self.objects.iter().map(|(ino, object)| (*ino, &**object))
+    }
+
+    pub(super) fn is_used(&mut self, ino: Ino, now: u64) {
+        self.objects.entry(ino).and_modify(|object| object.used = now);
+    }
+
+    /// Keeps the changes of inodes and names. An inode comes before its names.
+    pub(super) fn keep(&mut self, changes: impl IntoIterator<Item = (Key, Option<Value>)>, now: u64) {
+        for change in changes {
+            match change {
+                (Key::Inode(ino), Some(Value::Inode(inode))) => self.keep_inode(ino, inode, now),
+                (Key::Entry(dir, name), Some(Value::Entry(entry))) => self.keep_name(dir, name, Some(entry)),
+                (Key::Entry(dir, name), None) => self.keep_name(dir, name, None),
+                _ => {}
+            }
+        }
+    }
+
+    fn keep_inode(&mut self, ino: Ino, inode: Inode, used: u64) {
+        if let Some(object) = self.objects.get_mut(&ino) {
+            (object.inode, object.used) = (inode, used);
+        } else {
+            let (entries, listing) = Default::default();
+            self.objects.insert(ino, Box::new(Delegated { inode, used, entries, listing }));
+        }
+    }
+
+    fn keep_name(&mut self, dir: Ino, name: Name, entry: Option<Entry>) {
+        let Some(dir) = self.objects.get_mut(&dir) else { return };
+        if let Some(old) = dir.entries.remove(&name) {
+            dir.listing.remove(&Reverse(old.cookie));
+            self.names -= 1;
+        }
+        if let Some(entry) = entry {
+            dir.listing.insert(Reverse(entry.cookie), name.clone());
+            dir.entries.insert(name, entry);
+            self.names += 1;
+        }
+    }
+
+    pub(super) fn remove(&mut self, ino: Ino) -> Option<Kind> {
+        let object = self.objects.remove(&ino)?;
+        self.names -= object.entries.len();
+        Some(object.inode.kind)
+    }
+
+    fn usable(&self, ino: Ino) -> Option<&Delegated> {
+        self.objects.get(&ino).map(|object| &**object).filter(|_| !self.is_busy(ino))
+    }
+}
+
+impl Store for Records {
+    fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
+        let known = match key {
+            Key::Inode(ino) => self.usable(*ino).map(|object| Some(Value::Inode(object.inode.clone()))),
+            Key::Entry(dir, name) => self.usable(*dir).map(|dir| dir.entries.get(name).copied().map(Value::Entry)),
+            Key::Xattr(ino, _) => self.usable(*ino).filter(|object| object.inode.xattr_names == 0).map(|_| None),
+            _ => None,
+        };
+        known.ok_or_else(|| Fault::Key(key.clone()))
+    }
+
+    fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
+        let missing = || Fault::Range(from.clone(), to.clone());
+        let Key::Listing(dir, first) = from else { return Err(missing()) };
+        let places = self.usable(*dir).ok_or_else(missing)?.listing.range(first..);
+        let pairs = places.map(|(place, name)| (Key::Listing(*dir, *place), Value::Listing(name.clone())));
+        Ok(pairs.take_while(|(key, _)| key < to).take(max).collect())
+    }
+}

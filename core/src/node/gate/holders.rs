@@ -1,0 +1,159 @@
+//! The leader's dealings with mounts that hold [delegations](crate::meta::delegation).
+//!
+//! ```text
+//!   B: stat X --> X is delegated to A --Reclaim--> A: journal, Return --applied--> B is answered
+//!                                          \--silent--> EndSession --its lease is over--> Revoke --^
+//! ```
+//! A holder answers its programs by itself only under a lease, which it gets from the leader with the [`Terms`].
+//!
+//! Invariants:
+//! * a lease is given only from the latest state, and only to a session that is alive there;
+//! * delegations are revoked only when the session has ended and its lease is over. A new leader assumes that the last
+//!   one has just renewed every lease.
+
+use super::questions::{Asker, Question, WAITING_MAX};
+use crate::limits::{DELEGATED_AT_ONCE, DELEGATION_LEASE_US, REPLICAS, ROOM_TO_WORK_AHEAD};
+use crate::meta::{Key, Store, Terms, Value};
+use crate::node::consensus::TICK_US;
+use crate::node::here::Here;
+use crate::node::outbox::Outbox;
+use crate::protocol::{Item, ToPeer};
+use crate::replicas::enough_replicas;
+use crate::session::ToMount;
+use crate::types::{Ino, NodeId, SessionId, Space};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A holder that keeps others waiting loses its session after this much silence.
+const SILENT_US: u64 = 2_600_000;
+
+#[derive(Default)]
+pub(super) struct Holders {
+    holders: BTreeMap<SessionId, Holder>,
+    /// Questions that wait, each with one of the objects that it waits for.
+    blocked: Vec<(Question, Ino)>,
+    ticked: u64,
+}
+
+struct Holder {
+    /// The time of the last renewal, and the way by which it came.
+    renewed: u64,
+    way: Option<Asker>,
+    /// The objects that others wait for, and for how long the holder has been silent meanwhile.
+    wanted: BTreeSet<Ino>,
+    silent: u64,
+}
+
+impl Holder {
+    fn reclaim(&self, session: SessionId, inos: Vec<Ino>, out: &mut Outbox) {
+        match self.way.filter(|_| !inos.is_empty()) {
+            Some(Asker::Mount { conn, .. }) => out.tell(conn, ToMount::Reclaim(inos)),
+            Some(Asker::Peer(node, _)) => out.send(node, ToPeer::Reclaim { session, inos }),
+            None => {}
+        }
+    }
+
+    /// Whether the holder could be heard now. If its node or the last leader was lost, the holder has the whole lease
+    /// of its session to find another one.
+    fn has_a_way(&self, here: &Here) -> bool {
+        here.may_read()
+            && self.way.is_some_and(|way| match way {
+                Asker::Mount { .. } => true,
+                Asker::Peer(node, _) => here.consensus.incarnation_of(node, here.mono()).is_some(),
+            })
+    }
+}
+
+impl Holders {
+    fn of(&mut self, session: SessionId, now: u64) -> &mut Holder {
+        self.holders.entry(session).or_insert(Holder { renewed: now, way: None, wanted: BTreeSet::new(), silent: 0 })
+    }
+
+    /// Renews the lease of the session that asks.
+    pub(super) fn renew(&mut self, question: &Question, here: &Here) -> Terms {
+        let session = question.session.filter(|session| here.state.may_work_ahead(*session));
+        let Some(session) = session else { return Terms::default() };
+        let holder = self.of(session, here.mono());
+        (holder.renewed, holder.way, holder.silent) = (here.mono(), Some(question.asker), 0);
+        let view = here.state.read();
+        Terms {
+            lasts: if has_room(&view.spaces, here) { DELEGATION_LEASE_US } else { 0 },
+            date: here.now.real.max(here.state.last_stamp()),
+            has_rules: matches!(view.get(&Key::Rules), Ok(Some(Value::Rules(rules))) if !rules.0.is_empty()),
+        }
+    }
+
+    /// Notes a sign of life. Over a narrow link, a renewal may wait for seconds after the journal.
+    pub(super) fn hears_from(&mut self, session: SessionId) {
+        self.holders.entry(session).and_modify(|holder| holder.silent = 0);
+    }
+
+    /// Asks the holders of these objects to return them.
+    pub(super) fn reclaim(&mut self, inos: &[Ino], here: &Here, out: &mut Outbox) {
+        let mut new: BTreeMap<SessionId, Vec<Ino>> = BTreeMap::new();
+        for &ino in inos {
+            if let Some(session) = here.state.holder(ino)
+                && self.of(session, here.mono()).wanted.insert(ino)
+            {
+                new.entry(session).or_default().push(ino);
+            }
+        }
+        new.into_iter().for_each(|(session, inos)| self.holders[&session].reclaim(session, inos, out));
+    }
+
+    /// Has a question wait until these objects were returned.
+    pub(super) fn block(&mut self, question: Question, inos: &[Ino], here: &Here, out: &mut Outbox) {
+        self.reclaim(inos, here, out);
+        if let Some(ino) = inos.first().filter(|_| self.blocked.len() < WAITING_MAX) {
+            self.blocked.push((question, *ino));
+        }
+    }
+
+    /// Notes that objects may have been returned. Returns the questions that can be tried again.
+    pub(super) fn unblock(&mut self, here: &Here) -> Vec<Question> {
+        let delegations = &here.state.read().delegations;
+        for (session, holder) in &mut self.holders {
+            holder.wanted.retain(|ino| delegations.holder(*ino) == Some(*session));
+        }
+        let free = self.blocked.extract_if(.., |(_, ino)| delegations.holder(*ino).is_none());
+        free.map(|(question, _)| question).collect()
+    }
+
+    /// Repeats the requests to return objects. Returns the items that end silent sessions, and their delegations.
+    pub(super) fn tick(&mut self, here: &Here, out: &mut Outbox) -> Vec<Item> {
+        let (now, mut items) = (here.mono(), Vec::new());
+        // A pause of this node is no silence of a mount.
+        let passed = (now - std::mem::replace(&mut self.ticked, now)).min(2 * TICK_US);
+        let (sessions, delegations) = (here.state.sessions(), here.state.read().delegations.clone());
+        self.holders.retain(|session, _| sessions.contains_key(session) || delegations.0.contains_key(session));
+        for &session in delegations.0.keys() {
+            let holder = self.of(session, now);
+            if !sessions.contains_key(&session) {
+                if now >= holder.renewed + DELEGATION_LEASE_US {
+                    // If the entry gets lost, it is proposed again after another lease.
+                    holder.renewed = now;
+                    items.push(Item::Revoke(session));
+                }
+                continue;
+            }
+            holder.reclaim(session, holder.wanted.iter().take(DELEGATED_AT_ONCE).copied().collect(), out);
+            holder.silent =
+                if holder.wanted.is_empty() || !holder.has_a_way(here) { 0 } else { holder.silent + passed };
+            if holder.silent >= SILENT_US || !holder.wanted.is_empty() && !here.state.may_work_ahead(session) {
+                holder.silent = 0;
+                items.push(Item::EndSession(session));
+            }
+        }
+        items
+    }
+}
+
+/// Whether the log and new slices are sure to find room, by the reports of the nodes that are there.
+fn has_room(spaces: &BTreeMap<NodeId, Space>, here: &Here) -> bool {
+    let with = |nodes: &[NodeId], free: u64| {
+        nodes.iter().filter_map(|node| spaces.get(node)).filter(|space| space.free >= free).count()
+    };
+    let (voters, keepers) = (here.consensus.voters(), here.consensus.members().staying());
+    // If a disk is short of room, the others must suffice even after the loss of one more.
+    let needed = enough_replicas(keepers.len()).max(with(&keepers, 0).min(REPLICAS + 1));
+    with(voters, ROOM_TO_WORK_AHEAD) > voters.len() / 2 && with(&keepers, ROOM_TO_WORK_AHEAD) >= needed
+}

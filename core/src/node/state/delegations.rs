@@ -1,0 +1,84 @@
+//! Holds commands to the [delegations](crate::meta::delegation) in the state.
+
+use super::{Effect, State};
+use crate::limits::SESSION_WINDOW_BYTES;
+use crate::meta::ops::Settle;
+use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
+use crate::protocol::{DELEGATES, Item};
+use crate::types::{Errno, Ino, SessionId};
+use crate::view::View;
+
+impl State {
+    /// Whether the version in force knows delegations.
+    pub(in crate::node) fn delegates(&self) -> bool {
+        self.in_force >= Some(DELEGATES)
+    }
+
+    pub(in crate::node) fn holder(&self, ino: Ino) -> Option<SessionId> {
+        self.read().delegations.holder(ino)
+    }
+
+    /// Whether a session is alive, and has the rights for delegations.
+    pub(in crate::node) fn may_work_ahead(&self, session: SessionId) -> bool {
+        let list = self.access();
+        self.sessions.contains_key(&session)
+            && list.rights(list.owner(session)).is_some_and(|rights| rights.may_work_ahead())
+    }
+
+    /// Refuses a delegation while the records of earlier ones fill the session's unacknowledged replies.
+    pub(super) fn refuse_hoarding(&self, session: SessionId, op: &Op) -> Option<Errno> {
+        let replies = &self.sessions.get(&session).filter(|_| matches!(op, Op::Delegate(_)))?.replies;
+        let bytes =
+            |reply: &Reply| if let Reply::Done(Answer::Records { records, .. }) = reply { records.len() } else { 0 };
+        (replies.iter().map(bytes).sum::<usize>() > SESSION_WINDOW_BYTES).then_some(Errno::EAGAIN)
+    }
+
+    pub(super) fn load_delegations(&mut self) -> Result<(), Fault> {
+        let (from, to) = (Key::Delegated(SessionId(0)), Key::Delegated(SessionId(u64::MAX)));
+        let found = self.read().range(&from, &to, usize::MAX)?;
+        self.write().delegations.0.clear();
+        for (key, value) in found {
+            if let Key::Delegated(session) = key {
+                self.keep_delegated(session, Some(&value));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn keep_delegated(&mut self, session: SessionId, value: Option<&Value>) {
+        match value {
+            Some(Value::Delegated(inos)) => self.write().delegations.0.insert(session, inos.clone()),
+            _ => self.write().delegations.0.remove(&session),
+        };
+        self.effects.push(Effect::DelegationsChanged);
+    }
+
+    /// Returns the step that makes room for an item. Other commands are repeated by their mounts while a file has too
+    /// many covers, but a replay has to succeed at once.
+    pub(super) fn step_before(&self, item: &Item) -> Option<Op> {
+        let Item::Command { command, .. } = item else { return None };
+        let Op::Replay(replay) = &command.op else { return None };
+        let ino = replay.op.changes_bytes_of().filter(|ino| self.holder(*ino) == Some(command.session))?;
+        let Ok(Some(Value::Inode(inode))) = self.read().get(&Key::Inode(ino)) else { return None };
+        is_crowded(&inode).then(|| Settle { ino }.into())
+    }
+}
+
+/// Returns a delegated object that keeps a session's command from being applied.
+pub(super) fn in_the_way(view: &View, session: SessionId, op: &Op) -> Result<Option<Ino>, Fault> {
+    let held = match op {
+        Op::Forward(forward) => &forward.held[..],
+        op if op.is_about_delegations() || view.delegations.0.is_empty() => return Ok(None),
+        _ => &[],
+    };
+    for ino in op.plain().uses(view)? {
+        let is_free = view.delegations.holder(ino).is_none_or(|holder| holder == session && held.contains(&ino));
+        if !is_free && view.get(&Key::Inode(ino))?.is_some() {
+            return Ok(Some(ino));
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests;

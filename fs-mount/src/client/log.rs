@@ -1,0 +1,39 @@
+//! The machine's events that belong into the log.
+
+use baton_core::mount::Slow;
+use baton_core::types::Ino;
+
+pub(super) fn slow(Slow { what, about, waits_for, since, gives_up }: Slow) {
+    let (seconds, inode) = (since / 1_000_000, about.map(|ino| ino.0));
+    if gives_up {
+        tracing::error!(what, inode, seconds, "gave up waiting for {waits_for}: the program gets ETIMEDOUT");
+    } else {
+        tracing::warn!(what, inode, seconds, "waiting for {waits_for}");
+    }
+}
+
+pub(super) fn locks_broken(ino: Ino) {
+    tracing::error!(
+        inode = ino.0,
+        "an operator broke the locks that this mount's programs held on this inode: writing to it fails with \
+             EIO until all of them have closed it"
+    );
+}
+
+pub(super) fn fenced(lost: usize, unlocked: &[Ino], unsaved: &[Ino]) {
+    if !unsaved.is_empty() {
+        tracing::error!(
+            count = unsaved.len(),
+            first = ?&unsaved[..unsaved.len().min(16)],
+            "the last changes of these inodes may be lost, because the session ended; \
+             their next write, rename, close and fsync fail with EIO"
+        );
+    }
+    tracing::error!(
+        lost,
+        ?unlocked,
+        "the cluster ended this mount's session because nothing was heard of it; operations that were under \
+             way failed with EIO, and locks on these inodes are lost: writing to them fails until they are \
+             closed; a new session begins"
+    );
+}

@@ -1,0 +1,61 @@
+//! The commands and answers about delegations.
+
+use crate::bad::{BadMessage, Why};
+use crate::field::{Field, at_most, messages, need};
+use crate::v1;
+use baton_core::limits::{DELEGATED_AT_ONCE, REPLAYED_WRITE_MAX};
+use baton_core::meta::ops::{Delegate, Forward, GetTerms, Replay, Reserve, Return, WriteData};
+use baton_core::meta::{Op, Terms};
+
+messages! {
+    Reserve = v1::Reserve {};
+    Delegate = v1::Delegate { inos } if delegate_fits;
+    Replay = v1::Replay { op, stamp, made, merged, outcome } if replay_fits;
+    Forward = v1::Forward { op, made, held, found } if forward_fits;
+    Return = v1::Return { dirs, others } if return_fits;
+    GetTerms = v1::GetTerms {};
+    Terms = v1::Terms { lasts, date, has_rules };
+}
+
+fn delegate_fits(op: &Delegate) -> Result<(), BadMessage> {
+    at_most(op.inos.len(), DELEGATED_AT_ONCE, "inos")
+}
+
+fn replay_fits(op: &Replay) -> Result<(), BadMessage> {
+    at_most(op.merged as usize, REPLAYED_WRITE_MAX, "merged")
+}
+
+fn forward_fits(op: &Forward) -> Result<(), BadMessage> {
+    at_most(op.held.len() + op.found.len(), DELEGATED_AT_ONCE, "held")
+}
+
+fn return_fits(op: &Return) -> Result<(), BadMessage> {
+    at_most(op.dirs.len() + op.others.len(), DELEGATED_AT_ONCE, "others")
+}
+
+/// The operation inside a replay or a forward.
+impl Field<Option<Box<v1::Command>>> for Box<Op> {
+    fn into_wire(self) -> Option<Box<v1::Command>> {
+        Some(Box::new(v1::Command { op: (*self).into_wire(), ..v1::Command::default() }))
+    }
+
+    fn from_wire(wire: Option<Box<v1::Command>>) -> Result<Box<Op>, BadMessage> {
+        let mut wire = wire.and_then(|command| command.op);
+        // A write may carry more bytes here than elsewhere.
+        let inline = match &mut wire {
+            Some(v1::command::Op::Write(v1::Write { data: Some(v1::write::Data::Inline(bytes)), .. })) => {
+                Some(std::mem::take(bytes))
+            }
+            _ => None,
+        };
+        let mut op: Op = need(wire, "op")?;
+        if let (Op::Write(write), Some(bytes)) = (&mut op, inline) {
+            at_most(bytes.len(), REPLAYED_WRITE_MAX, "inline")?;
+            write.data = WriteData::Inline(bytes);
+        }
+        if op.is_about_delegations() {
+            return Err(Why::Order("a command about delegations cannot lie inside another").at("op"));
+        }
+        Ok(Box::new(op))
+    }
+}

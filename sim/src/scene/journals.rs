@@ -1,0 +1,88 @@
+//! The changes that mounts made ahead, and which of them were lost.
+//!
+//! A session that ends loses a suffix of its journal. The nodes say which command was its last one, so this suffix is
+//! known exactly. The history must be linearizable without the lost changes, and without the calls by which programs
+//! of the same mount may have seen them. No other mount may have seen them, and no `fsync` may have covered them.
+
+use crate::check::{Act, History, Record, Saw};
+use baton_core::limits::DELEGATION_LEASE_US;
+use baton_core::meta::Op;
+use baton_core::session::Command;
+use baton_core::types::SessionId;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub(crate) struct Journals(BTreeMap<SessionId, Journal>);
+
+#[derive(Default)]
+pub(crate) struct Journal {
+    /// The programs of the mount.
+    pub(crate) clients: BTreeSet<u64>,
+    /// The records of the changes in the history, in the order in which they were made.
+    pub(crate) changes: Vec<usize>,
+    /// The number of changes before the last successful `fsync` began.
+    synced: usize,
+    /// The number of changes in each command.
+    commands: BTreeMap<u64, usize>,
+    /// The time at which the session ended, and its last command.
+    pub(crate) end: Option<(u64, u64)>,
+}
+
+impl Journal {
+    /// Notes that an `fsync` has returned that began after this many changes. Returns whether these were sent at all.
+    pub(crate) fn is_synced(&mut self, changes: usize) -> bool {
+        self.synced = self.synced.max(changes);
+        self.commands.values().sum::<usize>() >= changes
+    }
+}
+
+impl Journals {
+    pub(crate) fn of(&mut self, session: SessionId) -> &mut Journal {
+        self.0.entry(session).or_default()
+    }
+
+    pub(crate) fn sent(&mut self, command: &Command) {
+        if let Op::Replay(replay) = &command.op {
+            self.of(command.session).commands.insert(command.number, 1 + replay.merged as usize);
+        }
+    }
+
+    /// Takes the lost changes out of the history, and returns their number.
+    pub(crate) fn take_out_losses(&self, history: &mut History) -> Result<u64, String> {
+        let (mut void, mut count) = (BTreeSet::new(), 0);
+        for (session, journal) in &self.0 {
+            let Some((ended, last)) = journal.end else { continue };
+            let applied: usize = journal.commands.range(..=last).map(|(_, changes)| changes).sum();
+            let lost @ [first, ..] = &journal.changes[applied..] else { continue };
+            let first = &history.records[*first];
+            if applied < journal.synced {
+                return Err(format!("session {session} has lost a change that was synced: {first}"));
+            }
+            let over = ended + DELEGATION_LEASE_US;
+            if let Some(late) = lost.iter().map(|at| &history.records[*at]).find(|change| change.began > over) {
+                return Err(format!("session {session} has worked ahead after its lease: {late}"));
+            }
+            let may_have_seen = |record: &Record| {
+                journal.clients.contains(&record.client)
+                    && record.ended >= first.began
+                    && record.began <= over
+                    && only_looks(record)
+            };
+            void.extend((0..history.records.len()).filter(|at| may_have_seen(&history.records[*at])));
+            void.extend(lost);
+            count += lost.len() as u64;
+        }
+        let all = std::mem::take(&mut history.records).into_iter().enumerate();
+        history.records = all.filter(|(at, _)| !void.contains(at)).map(|(_, record)| record).collect();
+        Ok(count)
+    }
+}
+
+fn only_looks(record: &Record) -> bool {
+    match record.act {
+        Act::Lookup { .. } | Act::List { .. } | Act::Read { .. } | Act::Stat { .. } => true,
+        Act::GetXattr { .. } | Act::Mode { .. } | Act::Owner { .. } => true,
+        Act::Lock { .. } => false,
+        _ => matches!(record.saw, Saw::Failed(_)),
+    }
+}
