@@ -166,7 +166,7 @@ fn copies_as_json(said: &[CopiesReply]) -> Vec<serde_json::Value> {
 fn as_json(node: u64, row: &CopyRow) -> serde_json::Value {
     json!({
         "node": node, "ino": row.ino, "part": row.part, "name": String::from_utf8_lossy(&row.name), "mount": row.client,
-        "since_ms": row.since_ms, "asked_back_ms": row.asked_back_ms, "waits": row.waits,
+        "since_ms": row.since_ms, "asked_back_ms": row.asked_back_ms, "waits": row.waits, "delegated": row.delegated,
     })
 }
 
@@ -184,9 +184,11 @@ fn print(found: &[CopiesReply]) {
         let state = match (&row.waits, row.asked_back_ms) {
             (Some(command), _) => format!("{command} waits to change it"),
             (None, Some(ago)) => format!("asked back {} ago", seconds(ago)),
+            (None, None) if row.delegated => "delegated (exclusive)".into(),
             (None, None) => "copy".into(),
         };
-        say!("{:>10}  {part:<26} {:>9}  {state:<28} {node:>4}  {}", row.ino, seconds(row.since_ms), row.client);
+        let since = if row.delegated { "-".into() } else { seconds(row.since_ms) };
+        say!("{:>10}  {part:<26} {since:>9}  {state:<28} {node:>4}  {}", row.ino, row.client);
     }
     if found.iter().any(|reply| reply.more) {
         say!("... and more");

@@ -1,6 +1,8 @@
 pub(crate) mod helper;
 mod options;
 
+pub(crate) use options::parse_durable;
+
 use super::access::accept;
 use crate::cluster::{Cluster, cannot, is_ready};
 use crate::credentials::{self, Told};
@@ -50,7 +52,8 @@ pub(crate) struct Mount {
     /// Mount options, separated by commas: allow_other, nonempty, ro, suid, dev; timeout=SECONDS (30) and hard or soft:
     /// after this time without an answer, a soft mount gives its programs ETIMEDOUT; a hard one (the default) logs that
     /// and waits on; wait=SECONDS (15) for the first answer; noexec; cache=SIZE (256M) of memory for names,
-    /// attributes and data; secret=FILE, key=FILE, plaintext
+    /// attributes and data; secret=FILE, key=FILE, plaintext; durable=op|close|fsync: every change waits for the
+    /// disks (the default), or the mount works ahead and only close and fsync wait, or only fsync
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<String>,
     /// Use this invitation from `baton invite` first. Later mounts find the key that it has admitted
@@ -72,7 +75,8 @@ pub(crate) struct Mount {
 
 impl Mount {
     pub(crate) fn run(self, keys: Told) -> Result<(), Failure> {
-        let Options { mount: options, patience, wait, keys: in_options, cache } = Options::parse(&self.options)?;
+        let Options { mount: options, patience, wait, keys: in_options, cache, durable } =
+            Options::parse(&self.options)?;
         let (named, mountpoint) = sorted(self.one, self.other)?;
         if self.background && !background::is_child() {
             background::start(std::env::args_os().skip(1).collect())?.iter().for_each(|line| say!("{line}"));
@@ -102,6 +106,7 @@ impl Mount {
         let mountpoint = fuse::prepare(Path::new(&mountpoint), &options)?;
         let client = Client::new(ClientOptions { client: names::client(&mountpoint), patience });
         client.set_caching(Caching { bytes: cache / 2, listings: true });
+        client.set_durable(durable);
         let grpc = GrpcOptions {
             addresses: addresses.clone(),
             credentials: credentials::mine(),
@@ -127,9 +132,9 @@ impl Mount {
             serve(&mounted, &client, &tell, &told)
         };
         let outcome = serve_until_end();
-        client.say_goodbye();
+        let left = leave(&client, &mountpoint);
         link.close();
-        outcome
+        outcome.and(left)
     }
 }
 
@@ -224,4 +229,17 @@ pub(crate) fn take_away(mounted: &fuse::Mounted, client: &Client) -> Result<(), 
         mounted.detach()?;
     }
     Ok(())
+}
+
+/// Ends the session of a mount that is gone, after its last changes have reached the cluster.
+pub(crate) fn leave(client: &Client, mountpoint: &Path) -> Result<(), Failure> {
+    const PATIENCE: Duration = Duration::from_secs(30);
+    let is_settled = client.settle(PATIENCE);
+    client.say_goodbye();
+    is_settled.then_some(()).ok_or_else(|| {
+        Failure::Unreachable(format!(
+            "changes in {} that were not synced may be lost: the cluster did not confirm them",
+            mountpoint.display()
+        ))
+    })
 }

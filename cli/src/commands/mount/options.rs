@@ -2,14 +2,13 @@
 
 use crate::credentials::Told;
 use crate::failure::Failure;
-use baton_core::mount::{Caching, Patience};
+use baton_core::mount::{Caching, Durable, Patience};
 use baton_fs_mount::fuse::MountOptions;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Options that are meant for mount(8) and systemd, or that change nothing: reading never sets a time, and every write
-/// is synchronous.
-const IGNORED: [&str; 21] = [
+/// Options that are meant for mount(8) and systemd, or that change nothing: reading never sets a time.
+const IGNORED: [&str; 19] = [
     "defaults",
     "_netdev",
     "nofail",
@@ -28,12 +27,10 @@ const IGNORED: [&str; 21] = [
     "norelatime",
     "lazytime",
     "async",
-    "sync",
-    "dirsync",
     "default_permissions",
 ];
 const KNOWN: &str = "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, exec, noexec, timeout=SECONDS, hard, soft, wait=SECONDS, \
-     cache=SIZE, secret=FILE, key=FILE, plaintext";
+     cache=SIZE, durable=fsync|close|op, sync, secret=FILE, key=FILE, plaintext";
 
 pub(super) struct Options {
     pub(super) mount: MountOptions,
@@ -44,6 +41,16 @@ pub(super) struct Options {
     pub(super) keys: Told,
     /// The bytes of memory for caches: one half for names and attributes, the other for file data.
     pub(super) cache: usize,
+    pub(super) durable: Durable,
+}
+
+pub(crate) fn parse_durable(text: &str) -> Result<Durable, &'static str> {
+    match text {
+        "fsync" => Ok(Durable::Fsync),
+        "close" => Ok(Durable::Close),
+        "op" => Ok(Durable::Op),
+        _ => Err("expected fsync, close or op"),
+    }
 }
 
 /// Parses the size of the caches, such as `64M` or `2G`.
@@ -64,6 +71,7 @@ impl Options {
     pub(super) fn parse(options: &[String]) -> Result<Options, Failure> {
         let (mut mount, mut patience, mut wait) = (MountOptions::default(), Patience::default(), 15);
         let (mut keys, mut cache) = (Told::default(), 2 * Caching::default().bytes);
+        let mut durable = Durable::default();
         for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             let seconds = || match value.parse() {
@@ -83,6 +91,10 @@ impl Options {
                 ("key", file) => keys = Told { key: Some(file.into()), ..Told::default() },
                 ("plaintext", "") => keys = Told { plaintext: true, ..Told::default() },
                 ("cache", size) => cache = cache_size(size)?,
+                ("durable", when) => {
+                    durable = parse_durable(when).map_err(|why| Failure::Usage(format!("-o {option}: {why}")))?
+                }
+                ("sync" | "dirsync", "") => durable = Durable::Op,
                 ("wait", _) => wait = seconds()?,
                 ("remount", "") => {
                     return Err(Failure::Usage("-o remount is not supported: unmount, and mount again".into()));
@@ -91,6 +103,6 @@ impl Options {
                 _ => return Err(Failure::Usage(format!("-o {option}: no such option; there are {KNOWN}"))),
             }
         }
-        Ok(Options { mount, patience, wait: Duration::from_secs(wait), keys, cache })
+        Ok(Options { mount, patience, wait: Duration::from_secs(wait), keys, cache, durable })
     }
 }

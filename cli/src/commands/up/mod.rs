@@ -1,7 +1,7 @@
 mod nodes;
 
 use super::access::invite_first_guest;
-use super::mount::{fuse_threads, take_away};
+use super::mount::{fuse_threads, leave, parse_durable, take_away};
 use super::{bulk_runtime, page};
 use crate::credentials::{self, Told};
 use crate::failure::Failure;
@@ -9,7 +9,7 @@ use crate::local_link::LocalLink;
 use crate::metrics::{self, Page};
 use crate::say::{complain, say};
 use crate::{guard, jobs, names, signals, sockets};
-use baton_core::mount::Patience;
+use baton_core::mount::{Durable, Patience};
 use baton_core::types::{NodeId, Services};
 use baton_fs_mount::fuse::{self, MountOptions, Mounted};
 use baton_fs_mount::{Calls, Client, ClientOptions};
@@ -54,6 +54,9 @@ pub(crate) struct Up {
     /// Serve the page and /metrics for Prometheus at HOST:PORT, as in 127.0.0.1:7401
     #[arg(long, value_name = "ADDR", default_value = "none")]
     metrics: String,
+    /// The calls that wait for the disks. op: every change. close: close and fsync. fsync: only fsync, as on a local disk
+    #[arg(long, value_name = "op|close|fsync", default_value = "op", value_parser = parse_durable)]
+    durable: Durable,
 }
 
 struct Mount {
@@ -85,7 +88,7 @@ impl Up {
         let address = sockets::of_up(&data, NodeId(1)).display().to_string();
         let mut mounts = Vec::new();
         for mountpoint in &self.mountpoint {
-            mounts.push(mount(mountpoint, &address, &handles, &bulk)?);
+            mounts.push(mount(mountpoint, &address, self.durable, &handles, &bulk)?);
         }
         let sockets: Vec<_> =
             handles.iter().map(|node| sockets::of_up(&data, node.id()).display().to_string()).collect();
@@ -98,10 +101,10 @@ impl Up {
         let metrics = page(&handles, &mounts, bulk.handle().clone());
         page::serve(&cluster, sockets, bulk.handle(), Some(&self.metrics), 0, metrics)?;
         say!("ready");
-        let outcome = wait(&mounts, &cluster, &tell, &told);
+        let mut outcome = wait(&mounts, &cluster, &tell, &told);
         for mount in &mounts {
-            take_away(&mount.mounted, &mount.client)?;
-            mount.client.say_goodbye();
+            outcome = outcome.and(take_away(&mount.mounted, &mount.client));
+            outcome = outcome.and(leave(&mount.client, mount.mounted.path()));
         }
         drop(mounts);
         for node in &cluster {
@@ -215,11 +218,13 @@ fn prepare(mountpoint: &Path) -> Result<(), Failure> {
 fn mount(
     mountpoint: &Path,
     address: &str,
+    durable: Durable,
     nodes: &[NodeHandle],
     bulk: &tokio::runtime::Runtime,
 ) -> Result<Mount, Failure> {
     let mountpoint = &fuse::prepare(mountpoint, &MountOptions::default())?;
     let client = Client::new(ClientOptions { client: names::client(mountpoint), patience: Patience::default() });
+    client.set_durable(durable);
     let link = LocalLink::start(&client, nodes.to_vec(), bulk.handle().clone());
     if !client.wait_ready(PATIENCE) {
         return Err(Failure::Unhealthy(format!("the nodes did not answer for {} s", PATIENCE.as_secs())));
