@@ -9,6 +9,7 @@
 //! write on the other mount. If one of them is not 0, the program fails.
 
 mod memfs;
+mod programs;
 mod report;
 mod workloads;
 
@@ -34,6 +35,9 @@ struct Arguments {
     /// Print JSON instead of a table.
     #[arg(long)]
     json: bool,
+    /// Time tar, cp, git, rm and sqlite3 on a tree of N files, instead of single operations.
+    #[arg(long, conflicts_with_all = ["json", "verbose"])]
+    programs: bool,
     /// Show the median and the 99th percentile of one operation's time as well.
     #[arg(long)]
     verbose: bool,
@@ -95,6 +99,9 @@ fn run(arguments: Arguments) -> io::Result<bool> {
     if sets.is_empty() {
         return Err(io::Error::other("nothing to measure: give NAME=DIR, --with-local DIR or --with-memfs"));
     }
+    if arguments.programs {
+        return time_programs(&sets, arguments.n, arguments.rounds).map(|()| true);
+    }
     let sizes = Sizes { n: arguments.n.max(4), bytes: arguments.size_mib.max(1) << 20 };
     let mut columns: Vec<Column> = sets.iter().map(|set| Column::new(&set.name)).collect();
     // The emptied directories stay until the end. A removal takes the parent's names out of the caches for a while, and
@@ -106,6 +113,20 @@ fn run(arguments: Arguments) -> io::Result<bool> {
     let text = if arguments.json { report::json(&columns) } else { report::table(&columns, arguments.verbose) };
     println!("{text}");
     Ok(columns.iter().all(Column::is_true))
+}
+
+fn time_programs(sets: &[Set], files: usize, rounds: usize) -> io::Result<()> {
+    // The trees stay until the end, because freeing them would slow the next file system down.
+    let (mut programs, mut trees) = (programs::Programs::prepare(files, sets.len())?, Vec::new());
+    for round in 0..rounds.max(1) {
+        for at in (0..sets.len()).map(|turn| (turn + round) % sets.len()) {
+            let made = Made::new(&sets[at], &format!("bench.{}.{round}.{at}", std::process::id()))?;
+            programs.measure(at, &made.place)?;
+            trees.push(made);
+        }
+    }
+    println!("{}", programs.table(sets.iter().map(|set| &*set.name)));
+    Ok(())
 }
 
 /// Runs every workload once, on every file system in turn. Returns the emptied directories.

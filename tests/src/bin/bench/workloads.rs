@@ -15,7 +15,7 @@ pub(crate) struct Place {
 
 impl Place {
     /// Returns the other mount's directory, or this one again.
-    fn either(&self) -> &Path {
+    pub(crate) fn either(&self) -> &Path {
         self.other.as_deref().unwrap_or(&self.dir)
     }
 }
