@@ -100,7 +100,9 @@ impl Mount {
     fn begin_in(holder: Option<u32>, addresses: Option<&str>, more: &[&str]) -> Mount {
         let at = Mountpoint::new();
         let mut command = baton_in(holder);
-        command.arg("mount").args(addresses).arg(&at.0).args(more);
+        // `BATON_DURABLE=fsync` has the mounts of all tests work ahead.
+        let durable = std::env::var("BATON_DURABLE").map(|when| format!("-odurable={when}"));
+        command.arg("mount").args(addresses).arg(&at.0).args(durable).args(more);
         command.env("BATON_LOG", "info").env_remove("BATON_CLUSTER");
         if is_root() {
             command.args(["-o", "allow_other"]);

@@ -111,6 +111,10 @@ impl Hostile {
             let next = ToMount::try_from(next.expect("an answer").ok().flatten().ok_or(Errno::EIO)?).unwrap();
             match &next {
                 ToMount::Again => self.tell(message.clone()),
+                ToMount::Gone { .. } if matches!(&message, ToNode::Commands(all) if all[0].op.is_about_delegations()) =>
+                {
+                    return Err(Errno::EPERM);
+                }
                 ToMount::Recall(objects) => self.tell(ToNode::Returned(objects.clone())),
                 ToMount::Answer { facts, .. } => self.copies.extend(facts.iter().map(|fact| fact.object.ino())),
                 ToMount::Copies(all) => {

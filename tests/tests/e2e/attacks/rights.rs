@@ -197,3 +197,21 @@ fn programs_work_in_a_restricted_mount_while_its_node_is_lost() {
     assert_eq!(std::io::copy(&mut &open, &mut std::io::sink()).unwrap(), 3 << 20);
     site.shell.sh(&format!("baton cat /in/c | cmp - {}", mount.path("c").display()));
 }
+
+#[test]
+fn a_restricted_mount_gets_no_delegation() {
+    let mut site = Site::start(1);
+    let mount = site.cluster.mount();
+    sh(mount.dir(), "mkdir in out; echo private > out/f");
+    let (guest, foreign) = (site.guest("eve", "--path /in"), ino(mount.path("out/f")));
+    let wrapped = Forward { op: Box::new(write(foreign).into()), made: None, held: vec![foreign], found: Vec::new() };
+    for (op, nonce) in
+        [Op::from(Reserve {}), Delegate { inos: vec![foreign] }.into(), wrapped.into()].into_iter().zip(1..)
+    {
+        let mut eve = Hostile::open(site.cluster.address(1), &guest, nonce);
+        assert_eq!(eve.ask(GetTerms {}), Ok(Answer::Terms(Default::default())));
+        assert_eq!(eve.act(op), Err(Errno::EPERM));
+    }
+    site.logged("guest eve", "Reserve");
+    assert_eq!(sh(mount.dir(), "cat out/f"), "private\n");
+}

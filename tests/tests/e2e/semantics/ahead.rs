@@ -1,0 +1,202 @@
+//! Mounts that work ahead: their programs do not wait, others see everything, and a loss is small and loud.
+
+use super::caches::sum_without;
+use baton_tests::harness::{
+    Cluster, Delay, Dice, Mount, SmallDisk, catch, eventually, folder, go_first, number_from_env, ran_alone, sh, sized,
+    with_baton,
+};
+use rustix::fs::OFlags;
+use rustix::io::Errno;
+use rustix::process::Signal;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn mount(addresses: &str, durable: &str) -> Mount {
+    Mount::start_with(addresses, &["-o", &format!("durable={durable}"), "--metrics", "127.0.0.1:0"])
+}
+
+/// Changes a file until it is delegated, and returns it.
+fn held_file(cluster: &Cluster, mount: &Mount, name: &str, flags: OFlags) -> File {
+    let mut options = File::options();
+    let mut file = options.create(true).append(true).custom_flags(flags.bits() as i32).open(mount.path(name)).unwrap();
+    let who = format!("{}baton who {name}", with_baton(&cluster.addresses()));
+    eventually("the file is delegated", PATIENCE, || {
+        file.write_all(b".").unwrap();
+        sh(mount.dir(), &who).contains("delegated (exclusive)").then_some(())
+    });
+    file.sync_all().unwrap();
+    file
+}
+
+fn signal_all(cluster: &mut Cluster, signal: Signal) {
+    cluster.ids().into_iter().for_each(|id| cluster.process(id).signal(signal));
+}
+
+#[test]
+fn a_tree_is_unpacked_far_from_the_nodes_and_the_other_mount_sees_all_of_it() {
+    let (cluster, local) = (Cluster::start(), folder("tree"));
+    sh(&local, "for d in $(seq 10); do mkdir -p t/$d; for f in $(seq 20); do echo $f > t/$d/$f; done; done");
+    sh(&local, "seq 200000 > t/long; ln t/1/1 t/2/hard; ln -s long t/soft; tar cf t.tar t");
+    let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
+    let (a, b) = (mount(&far, "fsync"), cluster.mount());
+    let began = Instant::now();
+    sh(a.dir(), &format!("tar xf {}/t.tar", local.display()));
+    println!("tar took {:?}", began.elapsed());
+    assert!(sum_without(&a.metrics(), "baton_mount_delegated", &[]) > 0);
+    let list = "find t -printf '%p %i %n %m %s %b %T@ %C@\\n'";
+    assert_eq!(sh(a.dir(), list), sh(b.dir(), list));
+    sh(b.dir(), &format!("tar df {}/t.tar", local.display()));
+    sh(a.dir(), "rm -r t");
+    assert_eq!(sh(b.dir(), "ls"), "");
+    cluster.assert_sound();
+}
+
+#[test]
+fn fsync_o_sync_and_a_durable_close_wait_for_the_nodes_and_a_plain_write_does_not() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), mount(&cluster.addresses(), "close"));
+    // On a busy machine a lease may run out, and then the plain write waits too.
+    eventually("a plain write returns while all nodes are stopped", PATIENCE, || {
+        let none = OFlags::empty();
+        let ways = [(&a, "plain", none), (&a, "fsync", none), (&a, "o_sync", OFlags::SYNC), (&b, "close", none)];
+        let files = ways.map(|(mount, name, flags)| (name, held_file(&cluster, mount, name, flags)));
+        signal_all(&mut cluster, Signal::STOP);
+        let writers = files.map(|(name, mut file)| {
+            std::thread::spawn(move || {
+                file.write_all(b"new").and_then(|()| if name == "fsync" { file.sync_data() } else { Ok(()) })
+            })
+        });
+        std::thread::sleep(Duration::from_millis(500));
+        let [plain, others @ ..] = writers.each_ref().map(|writer| writer.is_finished());
+        signal_all(&mut cluster, Signal::CONT);
+        writers.into_iter().for_each(|writer| writer.join().unwrap().unwrap());
+        assert_eq!(others, [false; 3]);
+        plain.then_some(())
+    });
+}
+
+#[test]
+fn changes_outlast_all_nodes_and_an_unmount_waits_for_them() {
+    let mut cluster = Cluster::start();
+    let mut a = mount(&cluster.addresses(), "fsync");
+    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
+    cluster.kill_all();
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.start_all());
+        file.write_all(&[b'x'; 300_000]).unwrap();
+        drop(file);
+        a.process().signal(Signal::TERM);
+    });
+    assert!(a.process().wait_for_end(PATIENCE).success(), "{}", a.process().said());
+    assert_eq!(sh(cluster.mount().dir(), "tr -d . < file | wc -c"), "300000\n");
+}
+
+#[test]
+fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
+    let second = File::open(a.path("file")).unwrap();
+    // A long write stays in the journal until its slice is stored.
+    signal_all(&mut cluster, Signal::STOP);
+    let writer = std::thread::spawn(move || file.write_all(&[b'x'; 100_000]).map(|()| file));
+    catch("the write returns", PATIENCE, || writer.is_finished().then_some(()));
+    let mut file = writer.join().unwrap().unwrap();
+    a.process().signal(Signal::STOP);
+    signal_all(&mut cluster, Signal::CONT);
+    let began = Instant::now();
+    let seen = fs::read(b.path("file"));
+    println!("the other mount waited for {:?}", began.elapsed());
+    a.process().signal(Signal::CONT);
+    let seen = seen.unwrap();
+    assert!(seen.contains(&b'.') && !seen.contains(&b'x'));
+
+    let fails = |outcome: io::Result<()>| outcome.is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO));
+    assert!(fails(file.sync_all()) && fails(second.sync_all()));
+    assert!(fails(file.write_all(b"x")));
+    assert!(fails(fs::rename(a.path("file"), a.path("published"))));
+    assert_eq!(fs::read(a.path("file")).unwrap(), seen);
+    drop((file, second));
+    eventually("the error is gone", PATIENCE, || File::open(a.path("file")).unwrap().sync_all().ok());
+    a.process().signal(Signal::TERM);
+    assert!(!a.process().wait_for_end(PATIENCE).success() && a.process().said().contains("may be lost"));
+}
+
+#[test]
+fn disks_that_are_suddenly_full_lose_no_accepted_write() {
+    let Some(disk) = SmallDisk::new(4_096) else { return };
+    let cluster = Cluster::start_in(&["1", "2", "3"].map(|node| disk.path().join(node)));
+    let a = mount(&cluster.addresses(), "fsync");
+    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
+    let mut accepted = file.metadata().unwrap().len() as usize;
+    disk.resize(330);
+    let refusal =
+        eventually("a write fails", PATIENCE, || file.write(&[b'x'; 200_000]).map(|len| accepted += len).err());
+    assert_eq!(refusal.kind(), io::ErrorKind::StorageFull);
+    file.sync_all().unwrap();
+    assert_eq!(fs::read(cluster.mount().path("file")).unwrap().len(), accepted);
+}
+
+fn text(version: usize) -> String {
+    format!("{version:09}\n").repeat(1 + version % 4 * 3_000)
+}
+
+/// Replaces a file again and again without an `fsync`, and notes each version in a log that is synced now and then.
+fn save_versions(dir: &Path, synced: &AtomicUsize) -> io::Result<()> {
+    let mut log = File::create(dir.join("log"))?;
+    for version in 1..100_000 {
+        let mut new = File::create(dir.join("new"))?;
+        text(version).as_bytes().chunks(10_240).try_for_each(|piece| new.write_all(piece))?;
+        fs::rename(dir.join("new"), dir.join("text"))?;
+        log.write_all(format!("{version}\n").as_bytes())?;
+        if version % 16 == 0 {
+            log.sync_data()?;
+            synced.store(version, Ordering::SeqCst);
+        }
+    }
+    Ok(())
+}
+
+/// `BATON_MOUNT_KILLS=200` kills more mounts.
+#[test]
+fn a_killed_mount_leaves_a_prefix_of_its_changes_with_all_that_were_synced() {
+    let (cluster, mut dice) = (Cluster::start(), Dice::new(1));
+    let kill_one = |round: u64| {
+        let (mut a, synced) = (mount(&cluster.addresses(), "fsync"), AtomicUsize::new(0));
+        let dir = a.folder(&round.to_string());
+        std::thread::scope(|scope| {
+            scope.spawn(|| save_versions(&dir, &synced));
+            catch("the first sync", PATIENCE, || (synced.load(Ordering::SeqCst) > 0).then_some(()));
+            std::thread::sleep(dice.ms(0, 50));
+            a.process().kill();
+        });
+        synced.into_inner()
+    };
+    let synced: Vec<usize> = (0..number_from_env("BATON_MOUNT_KILLS", sized(3, 10))).map(kill_one).collect();
+    let b = cluster.mount();
+    for (round, synced) in synced.into_iter().enumerate() {
+        let [log, found] = ["log", "text"].map(|name| fs::read_to_string(b.path(&format!("{round}/{name}"))).unwrap());
+        let logged = log.lines().count();
+        assert!(logged >= synced && log.lines().map(str::parse).eq((1..=logged).map(Ok)), "{synced} synced: {log}");
+        assert!(
+            found == text(logged) || found == text(logged + 1),
+            "round {round}: {} bytes after {logged}",
+            found.len()
+        );
+    }
+    cluster.assert_sound();
+}
