@@ -10,14 +10,12 @@ use super::MountMachine;
 use super::call::{Call, CallId, Done, Running};
 use super::delegations::{Change, Outcome, Report};
 use super::io::{Durable, Output};
+use super::kernel::FEW_LEAVING;
 use super::under_way::{JOURNAL, RENEWAL};
 use crate::meta::Op;
 use crate::meta::ops::GetTerms;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, Object};
-
-/// If more objects than this are leaving, the mount looks at them only with each tick.
-const FEW_LEAVING: usize = 64;
 
 impl MountMachine {
     /// Goes on with a call that needs a command or a slice.

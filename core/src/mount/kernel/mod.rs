@@ -52,6 +52,8 @@ const ANSWER_US: u64 = 50_000;
 /// The time between two sweeps, as a rule and while the cache is nearly full.
 const SWEEP_US: u64 = 1_000_000;
 const SWEEP_FULL_US: u64 = 50_000;
+/// If more objects than this are leaving, the mount looks through all of them only with each tick.
+pub(super) const FEW_LEAVING: usize = 64;
 /// A file counts as quiet when its last change is this long ago.
 const QUIET_US: u64 = 5_000_000;
 
@@ -214,7 +216,9 @@ impl Kernel {
     fn give_back_if_over(&mut self, object: Object, mount: &mut Context<'_>) {
         if self.leaving.get(&object).is_some_and(|leaving| self.is_over(&object, leaving, mount)) {
             self.left(object, mount);
-            self.give_back_rights(mount);
+            if self.leaving.len() <= FEW_LEAVING {
+                self.give_back_rights(mount);
+            }
         }
     }
 
