@@ -29,10 +29,7 @@ impl Consensus {
     /// Returns how long this node was paused, if it was, and the number of Raft's ticks that have passed.
     pub(in crate::node) fn time_passes(&mut self, now: u64) -> (Option<u64>, u64) {
         let gap = now - self.last_tick;
-        let ticks = (gap / TICK_US).min(TICKS_AT_ONCE);
-        if ticks > 0 {
-            self.last_tick = now;
-        }
+        let ticks = count_ticks(&mut self.last_tick, now);
         (Some(gap).filter(|gap| *gap > PAUSE_US), ticks)
     }
 
@@ -290,4 +287,24 @@ fn mixed(seed: u64, term: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
     x ^ (x >> 31)
+}
+
+/// Returns the number of ticks since the last one. The rest of a tick is carried over, because timers are never exact.
+fn count_ticks(last: &mut u64, now: u64) -> u64 {
+    let ticks = (now - *last) / TICK_US;
+    *last += ticks * TICK_US;
+    ticks.min(TICKS_AT_ONCE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timer_that_jitters_loses_no_ticks_and_a_pause_is_not_made_up_for() {
+        let mut last = 0;
+        let ticks: u64 = (1..=100).map(|tick| count_ticks(&mut last, tick * TICK_US + 1_000 - tick)).sum();
+        assert_eq!(ticks, 100);
+        assert_eq!([200, 201].map(|tick| count_ticks(&mut last, tick * TICK_US)), [TICKS_AT_ONCE, 1]);
+    }
 }
