@@ -222,13 +222,7 @@ impl Copies {
             if is_leaving(&object) || self.messages.are_giving_back(&object) {
                 continue;
             }
-            let held = self.held.entry(object.clone()).and_modify(|held| self.bytes -= held.weight(&object));
-            let held = held.or_insert_with(|| Held::new(now));
-            held.used = now;
-            if !shrinks {
-                held.keep(record);
-            }
-            self.bytes += held.weight(&object);
+            self.keep(object, Some(record).filter(|_| !shrinks), Held::new, now);
             self.ended.next();
         }
         true
@@ -236,11 +230,15 @@ impl Copies {
 
     /// Gives the mount a copy of a delegated object, under which its kernel may keep it. A name needs its record.
     pub(super) fn take_own(&mut self, object: Object, record: Option<Record>, now: u64) {
-        if !self.lease.is_valid(now) || !self.has_room() {
-            return;
+        if self.lease.is_valid(now) && self.has_room() {
+            self.keep(object, record, Held::own, now);
         }
+    }
+
+    /// Adds a record to the copy of an object. `new` makes the copy if there is none yet.
+    fn keep(&mut self, object: Object, record: Option<Record>, new: fn(u64) -> Held, now: u64) {
         let held = self.held.entry(object.clone()).and_modify(|held| self.bytes -= held.weight(&object));
-        let held = held.or_insert_with(|| Held::own(now));
+        let held = held.or_insert_with(|| new(now));
         held.used = now;
         record.into_iter().for_each(|record| held.keep(record));
         self.bytes += held.weight(&object);
