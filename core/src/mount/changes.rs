@@ -138,7 +138,10 @@ impl MountMachine {
         for (number, reply) in replies {
             let Some(sent) = self.session.replied(number, now) else { continue };
             self.journal.replied(number);
-            let reply = self.delegations.replied(&sent.command.op, reply, now);
+            let Some(reply) = self.delegations.replied(&sent.command.op, reply, now) else {
+                self.fenced();
+                return self.finish(sent.call, Err(Errno::EIO));
+            };
             self.delegations.check_lease(self.copies.lease.until(), now);
             if sent.call != JOURNAL {
                 self.with_kernel(|kernel, mount| kernel.changed(&sent, mount));

@@ -2,6 +2,7 @@
 
 mod bulk;
 mod copies;
+mod delegations;
 mod locations;
 mod locks;
 mod pages;

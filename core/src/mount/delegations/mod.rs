@@ -31,7 +31,7 @@ use crate::limits::{DELEGATED_AT_ONCE, INLINE_WRITE_MAX, RESERVED_AT_ONCE};
 use crate::meta::ops::{Delegate, Forward, Reserve, Write, WriteData};
 use crate::meta::{Answer, Memory, Op, delegation};
 use crate::session::Reply;
-use crate::types::{Attr, Cred, Errno, Ino, Name, Object, Version};
+use crate::types::{Attr, Cred, Ino, Name, Object, Version};
 use habits::Habits;
 use lease::Lease;
 use losses::Losses;
@@ -41,6 +41,8 @@ use std::ops::Range;
 
 /// The lease is renewed for this long after the last change.
 const ACTIVE_US: u64 = 10_000_000;
+/// The pause after a reservation was refused.
+const RESERVE_AGAIN_US: u64 = 1_000_000;
 const HINTS_MAX: usize = 64;
 
 #[derive(Default)]
@@ -52,9 +54,9 @@ pub(super) struct Delegations {
     pub(super) lease: Lease,
     pub(super) losses: Losses,
     habits: Habits,
-    /// The reserved inode numbers that were not used yet, and whether more were asked for.
+    /// The reserved inode numbers that were not used yet, and the time from which more may be asked for.
     numbers: VecDeque<Range<u64>>,
-    is_reserving: bool,
+    reserves_from: u64,
     /// The latest names in shared directories that referred to delegated or lost objects.
     hints: VecDeque<(Ino, Name, Ino)>,
     leaving: BTreeSet<Ino>,
@@ -187,25 +189,26 @@ impl Delegations {
 
 /// Replies and answers.
 impl Delegations {
-    /// Takes the records from the reply to a command. Returns the reply for the program.
-    pub(super) fn replied(&mut self, op: &Op, mut reply: Reply, now: u64) -> Reply {
+    /// Takes the records from the reply to a command. Returns the reply for the program, or `None` if the records
+    /// cannot be read: the mount then no longer knows the state of its objects.
+    pub(super) fn replied(&mut self, op: &Op, mut reply: Reply, now: u64) -> Option<Reply> {
         if let Reply::Done(Answer::Records { answer, records }) = reply {
-            let Some(records) = delegation::decode(&records) else { return Reply::Failed(Errno::EIO) };
-            self.records.keep(records, now);
+            self.records.keep(delegation::decode(&records)?, now);
             reply = Reply::Done(*answer);
         }
         self.unpin(op, now);
         match (op, &reply) {
             (Op::Reserve(_), Reply::Done(Answer::Reserved(first))) => {
                 self.numbers.push_back(first.0..first.0 + RESERVED_AT_ONCE);
-                self.is_reserving = false;
+                self.reserves_from = now;
             }
+            (Op::Reserve(_), _) => self.reserves_from = now + RESERVE_AGAIN_US,
             (_, Reply::Done(Answer::Delegated(ino))) => {
                 op.names().into_iter().for_each(|(dir, name)| self.hint(dir, name, *ino))
             }
             _ => op.names().into_iter().for_each(|changed| self.hints.retain(|hint| (hint.0, &hint.1) != changed)),
         }
-        reply
+        Some(reply)
     }
 
     /// Frees the objects of a command that was answered, or will never be sent.
@@ -266,8 +269,10 @@ impl Delegations {
     /// Returns the command that reserves more numbers, if they are running out.
     pub(super) fn reserve(&mut self, now: u64) -> Option<Op> {
         let left: u64 = self.numbers.iter().map(|free| free.end - free.start).sum();
-        let reserves = !self.is_reserving && left < RESERVED_AT_ONCE / 2 && self.may_grow(now);
-        self.is_reserving |= reserves;
+        let reserves = now >= self.reserves_from && left < RESERVED_AT_ONCE / 2 && self.may_grow(now);
+        if reserves {
+            self.reserves_from = u64::MAX;
+        }
         reserves.then(|| Reserve {}.into())
     }
 }
