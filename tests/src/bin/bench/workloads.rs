@@ -58,8 +58,9 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     counts("create", |p, s| each(s.n, |i| put(&p.dir.join(format!("f{i}")), 1024, false))),
     counts("create+fsync", |p, s| each(s.n / 4, |i| put(&p.dir.join(format!("s{i}")), 1024, true))),
     counts("stat", |p, s| each(s.n, |i| stat(&p.dir, i))),
-    counts("stat, again", stat_again),
+    counts("stat, again", |p, s| again(s.n, |i| stat(&p.dir, i))),
     counts("read", |p, s| each(s.n, |i| get(&p.dir.join(format!("f{i}")), 1024))),
+    counts("read, again", |p, s| again(s.n, |i| get(&p.dir.join(format!("f{i}")), 1024))),
     counts("list", |p, _| each(20, |_| list(&p.dir))),
     counts("stat, other mount", |p, s| elsewhere(p, s.n, stat)),
     counts("read, other mount", |p, s| elsewhere(p, s.n, |dir, i| get(&dir.join(format!("f{i}")), 1024))),
@@ -162,12 +163,12 @@ fn stat(dir: &Path, i: usize) -> io::Result<()> {
 }
 
 /// Looks at the same files for a while. A single pass would only show whether the kernel's times have just run out.
-fn stat_again(p: &Place, s: Sizes) -> io::Result<Option<Measured>> {
+fn again(n: usize, one: impl Fn(usize) -> io::Result<()>) -> io::Result<Option<Measured>> {
     const LASTS: Duration = Duration::from_millis(300);
     let (start, mut operations) = (Instant::now(), 0);
     while start.elapsed() < LASTS {
-        (0..s.n).try_for_each(|i| stat(&p.dir, i))?;
-        operations += s.n;
+        (0..n).try_for_each(&one)?;
+        operations += n;
     }
     Ok(Some(Measured { took: start.elapsed(), operations, ..Measured::default() }))
 }
