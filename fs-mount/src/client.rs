@@ -13,8 +13,8 @@ use crate::link::{Link, OnParts, OnPlaced};
 use crate::metrics::{Counting, Metrics};
 use crate::poison::unpoisoned;
 use baton_core::mount::{
-    Caching, Call, CallId, Config, Done, Durable, Forget, Input, MountMachine, Output, Part, Patience, SliceFault,
-    Stats, Valid,
+    Caching, Call, CallId, Config, Done, Durable, Forget, Handle, Input, MountMachine, Output, Part, Patience,
+    SliceFault, Stats, Valid,
 };
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Errno, Ino, Rights, SessionId};
@@ -455,6 +455,10 @@ pub struct Calls(pub Arc<Client>);
 impl Caller for Calls {
     fn call(&self, who: Who, call: Call, done: OnDone) {
         self.0.begin(who, call, done);
+    }
+
+    fn is_trivial_close(&self, ino: Ino, handle: Handle) -> bool {
+        self.0.lock().is_trivial_close(ino, handle)
     }
 
     fn mounted(&self, device: OwnedFd, root: Root, expires_names: bool) -> std::io::Result<()> {

@@ -58,6 +58,11 @@ pub(super) struct Locks {
 
 /// Owners of locks, from a call's begin to the last close of the file.
 impl Locks {
+    /// Whether a program of this mount may hold a lock on this object.
+    pub(super) fn may_hold(&self, ino: Ino) -> bool {
+        self.holders.range((ino, 0, LockKind::Flock)..).next().is_some_and(|(holder, _)| holder.0 == ino)
+    }
+
     /// Returns the outcome of a call that needs no node: it gives back a lock where none was taken, or relies on lost
     /// locks.
     pub(super) fn settle(&mut self, call: &Call) -> Option<Result<Done, Errno>> {

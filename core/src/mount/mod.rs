@@ -181,6 +181,11 @@ impl MountMachine {
         self.kernel.can_forget(ino, part, Programs { calls: &self.calls, handles: &self.handles, is_silent })
     }
 
+    /// Whether closing a descriptor of this open file can neither release a lock nor report a lost write.
+    pub fn is_trivial_close(&self, ino: Ino, handle: Handle) -> bool {
+        !self.locks.may_hold(ino) && self.handles.written_by(handle).is_none()
+    }
+
     /// Whether no other mount can change a file before the kernel has forgotten its pages.
     pub fn protects_pages(&self, ino: Ino) -> bool {
         self.kernel.covers(ino, CallId(0), self.now, &self.copies)

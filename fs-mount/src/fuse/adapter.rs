@@ -8,8 +8,9 @@ use super::convert::{
     xattr_name,
 };
 use super::lock_kind::lock_kind;
+use super::polling::Polling;
 use super::room::Room;
-use super::{Caller, Kept, Root, Who, features, listing};
+use super::{Caller, Kept, OnDone, Root, Who, features, listing};
 use baton_core::limits::COPY_MAX;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
@@ -32,12 +33,13 @@ pub struct Adapter<C: Caller> {
     caller: Arc<C>,
     root: Root,
     expires_names: Arc<AtomicBool>,
-    room: Arc<Room>,
+    pub(super) room: Arc<Room>,
+    pub(super) polling: Arc<Polling>,
 }
 
 impl<C: Caller> Adapter<C> {
     pub fn new(caller: Arc<C>, root: Root) -> Self {
-        Adapter { caller, root, expires_names: Arc::default(), room: Arc::default() }
+        Adapter { caller, root, expires_names: Arc::default(), room: Arc::default(), polling: Arc::default() }
     }
 
     /// Returns a flag that says whether the kernel can revalidate a cached name without dropping it first (Linux 6.2).
@@ -46,8 +48,18 @@ impl<C: Caller> Adapter<C> {
         self.expires_names.clone()
     }
 
-    pub(super) fn room(&self) -> Arc<Room> {
-        self.room.clone()
+    /// Begins a call. If it ends at once, the program's next request is near.
+    fn call(&self, who: Who, call: Call, done: OnDone) {
+        let under_way = Arc::new(());
+        let watched = Arc::downgrade(&under_way);
+        let done = move |result, kept| {
+            done(result, kept);
+            drop(under_way);
+        };
+        self.caller.call(who, call, Box::new(done));
+        if watched.strong_count() == 0 {
+            self.polling.await_request();
+        }
     }
 
     /// Runs a call, and has `finish` send the reply. If `call` is an error or the call fails, replies with the error.
@@ -65,7 +77,7 @@ impl<C: Caller> Adapter<C> {
                     Ok(done) => finish(reply, done),
                     Err(errno) => reply.refuse(errno),
                 };
-                self.caller.call(who(request), call, Box::new(done));
+                self.call(who(request), call, Box::new(done));
             }
         }
     }
@@ -113,7 +125,7 @@ impl<C: Caller> Adapter<C> {
         reply: R,
         finish: impl FnOnce(R, Result<Done, Errno>, Kept) + Send + 'static,
     ) {
-        self.caller.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept)));
+        self.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept)));
     }
 }
 
@@ -140,7 +152,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
                     Some(other) => answer::found(reply, other, Kept::default()),
                     None => answer::found(reply, result, kept),
                 };
-                self.caller.call(Who::KERNEL, ask(root.lookup(parent, name)), Box::new(done));
+                self.call(Who::KERNEL, ask(root.lookup(parent, name)), Box::new(done));
             }
         }
     }
@@ -305,6 +317,10 @@ impl<C: Caller> Filesystem for Adapter<C> {
     /// Releases the process's `fcntl` locks on the file, as every close does, and reports lost writes.
     fn flush(&self, request: &Request, number: INodeNo, fh: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
         let (ino, owner, kind) = (self.root.ino(number), owner.0, LockKind::Process);
+        if self.caller.is_trivial_close(ino, Handle(fh.0)) {
+            reply.ok();
+            return self.polling.await_request();
+        }
         let finish = self.then(request, Some(Call::Close(Handle(fh.0))), answer::empty);
         self.carry(request, Ok(Call::Unlock { ino, owner, kind, start: 0, end: u64::MAX }), reply, finish);
     }

@@ -11,7 +11,7 @@
 //!
 //! Invariants:
 //! * A FUSE thread waits only for memory ([`room`]) and, for a moment, to see the kind of a lock ([`lock_kind`]). A
-//!   request that takes long occupies memory, not a thread.
+//!   request that takes long occupies memory, not a thread. Between requests, it may poll or rest ([`polling`]).
 //! * Nothing is cached here between requests. The kernel caches names, attributes and pages only while the mount has
 //!   copies ([`Kept`]). Every other answer may be used only once ([`convert::KEPT`]), and other files are opened for
 //!   direct I/O. So after a change on one mount, the next request on any mount sees it.
@@ -37,6 +37,7 @@ mod lock_kind;
 mod mounted;
 mod mountinfo;
 mod options;
+mod polling;
 mod room;
 mod root;
 mod source;
@@ -53,8 +54,8 @@ pub use root::Root;
 pub use source::Source;
 pub use who::{Who, groups_of, is_signalled, status_field};
 
-use baton_core::mount::{Call, Done};
-use baton_core::types::Errno;
+use baton_core::mount::{Call, Done, Handle};
+use baton_core::types::{Errno, Ino};
 use std::os::fd::OwnedFd;
 
 /// The function that receives a call's result.
@@ -63,6 +64,11 @@ pub type OnDone = Box<dyn FnOnce(Result<Done, Errno>, Kept) + Send>;
 /// Carries out calls. `done` gets the result, on this thread or another one, now or later.
 pub trait Caller: Send + Sync + 'static {
     fn call(&self, who: Who, call: Call, done: OnDone);
+
+    /// Whether closing a descriptor of this open file has no effect, so that it needs no call.
+    fn is_trivial_close(&self, _ino: Ino, _handle: Handle) -> bool {
+        false
+    }
 
     /// Takes the device for notices to the kernel, before the first call. `expires_names` says whether this kernel can
     /// revalidate a cached name without dropping it first.
