@@ -34,7 +34,7 @@ pub(crate) fn the_only_cluster(patience: Duration) -> Result<Option<Vec<String>>
     match clusters.len() {
         0 | 1 => Ok(clusters.into_values().next().map(|nodes| nodes.into_values().collect())),
         found => Err(Failure::Usage(format!(
-            "{found} clusters answer on the local network. Name a node of the one that is meant:{}",
+            "{found} clusters answer on the local network. Name a node of the one that you want:{}",
             listed(&clusters)
         ))),
     }

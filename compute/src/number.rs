@@ -22,7 +22,7 @@ pub enum NoNumber {
 impl fmt::Display for NoNumber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            NoNumber::Syntax => f.write_str("this is no number; expected one such as 12 or -3.5"),
+            NoNumber::Syntax => f.write_str("this is not a number; expected one such as 12 or -3.5"),
             NoNumber::TooLarge => f.write_str("the sum gets too large: it may have 20 digits before the point"),
             NoNumber::TooFine => write!(f, "a number may have {PLACES} digits after the point"),
         }

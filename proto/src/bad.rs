@@ -15,7 +15,7 @@ pub enum Why {
     Missing,
     #[error("is 0, which names nothing")]
     Zero,
-    #[error("is {0}, which is no value of it that this build knows")]
+    #[error("is {0}, a value that this build does not know")]
     Unknown(i32),
     #[error("is {got}: at most {max} is allowed")]
     TooMuch { got: u64, max: u64 },
@@ -33,11 +33,11 @@ pub enum Why {
     ClusterOnly,
     #[error("never leaves the machine that made it")]
     Local,
-    #[error("does not follow from what stands before it: {0}")]
+    #[error("contradicts an earlier field: {0}")]
     Order(&'static str),
     #[error("is {theirs}: this build understands up to {ours}; update it first")]
     Newer { theirs: u32, ours: u32 },
-    #[error("is {theirs}: this build speaks {ours} and newer; update whoever sent it")]
+    #[error("is {theirs}: this build speaks {ours} and newer; update the sender")]
     Older { theirs: u32, ours: u32 },
 }
 

@@ -121,7 +121,7 @@ async fn deep(addresses: &[String], mend: bool, live: bool) -> Result<Found, Fai
             }
         };
         if let Err(why) = verify(address, mend, each).await {
-            found.problems.push(format!("node {node} at {address} cannot be looked at: {why}"));
+            found.problems.push(format!("node {node} at {address} cannot be checked: {why}"));
         }
     }
     if live {
@@ -170,7 +170,7 @@ fn compared(checks: Vec<Check>) -> Found {
     for (node, address, checked) in checks {
         match checked {
             Ok(state) => states.extend(state.map(|state| (node, state))),
-            Err(why) => problems.push(format!("node {node} at {address} cannot be looked at: {why}")),
+            Err(why) => problems.push(format!("node {node} at {address} cannot be checked: {why}")),
         }
     }
     problems.extend(states.iter().flat_map(|(node, s)| s.problems.iter().map(move |p| format!("node {node}: {p}"))));

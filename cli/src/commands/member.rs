@@ -86,7 +86,7 @@ impl Rm {
         runtime()?.block_on(async {
             order(&addresses, Change::Leave(node)).await?;
             if self.no_wait {
-                say!("node {node} is being removed; baton status says how far it is");
+                say!("node {node} is being removed; baton status shows the progress");
                 return Ok(());
             }
             wait_until_gone(&addresses, node, self.lose_data).await
@@ -130,7 +130,7 @@ async fn wait_until_gone(addresses: &[String], node: u64, lose_data: bool) -> Re
             };
             if was_leaving && !row.leaves {
                 say_now!("{clear}");
-                return Err(Failure::Failed(format!("node {node} stays: somebody called its removal off")));
+                return Err(Failure::Failed(format!("node {node} stays: its removal was cancelled")));
             }
             was_leaving |= row.leaves;
             if lose_data {

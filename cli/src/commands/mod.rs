@@ -70,7 +70,7 @@ fn told(status: tonic::Status) -> Failure {
         Code::FailedPrecondition | Code::NotFound | Code::InvalidArgument | Code::AlreadyExists => Failure::Failed(why),
         Code::Unauthenticated | Code::PermissionDenied => Failure::Refused(why),
         _ if status.source().is_some() => Failure::Unreachable(format!(
-            "the program at that address is no baton node, or has just ended ({})",
+            "the program at that address is not a baton node, or has just ended ({})",
             innermost(&status)
         )),
         Code::Cancelled | Code::DeadlineExceeded if why == "Timeout expired" => {

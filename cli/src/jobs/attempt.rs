@@ -25,7 +25,7 @@ pub(super) fn take(host: &Arc<Host>, number: u32, in_background: bool) -> bool {
     let host = host.clone();
     let work = move || {
         if let Err(why) = carry_out(&host, number) {
-            tracing::warn!("job {number} is left to another try: {why}");
+            tracing::warn!("job {number} will be tried again: {why}");
         }
         drop(permit);
     };

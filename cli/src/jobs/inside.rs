@@ -32,7 +32,7 @@ impl Inside {
         if inside.client.wait_ready(READY) {
             return Ok(inside);
         }
-        Err(Trouble::Passes(format!("node {} hears nothing of its cluster", node.id())))
+        Err(Trouble::Passes(format!("node {} cannot reach its cluster", node.id())))
     }
 
     /// Returns the tree for the cluster's own work: as root.

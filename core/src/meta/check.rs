@@ -46,7 +46,7 @@ pub enum Problem {
     Entries { dir: Ino, counted: u64, found: u64 },
     #[error("inode {ino} counts {counted} bytes allocated, its extents cover {found}")]
     Allocated { ino: Ino, counted: u64, found: u64 },
-    #[error("the list of extended attributes of inode {0} has not the names that there are")]
+    #[error("the list of extended attributes of inode {0} does not match its attributes")]
     XattrNames(Ino),
     #[error("inode {ino} counts {counted} covers over its extents, there are {found}")]
     Covers { ino: Ino, counted: u32, found: u32 },
@@ -60,7 +60,7 @@ pub enum Problem {
     NotListed { dir: Ino, name: Name },
     #[error("place {cookie} in the listing of directory {dir} names {name}, which has no such place")]
     NotNamed { dir: Ino, cookie: Cookie, name: Name },
-    #[error("directory {ino} is named in {named_in} and says that it hangs in {parent}")]
+    #[error("directory {ino} is named in {named_in} but has {parent} as its parent")]
     Parent { ino: Ino, named_in: Ino, parent: Ino },
     #[error("inode {0} says that it has a name where it has none")]
     Place(Ino),
@@ -68,13 +68,13 @@ pub enum Problem {
     Unreachable(Ino),
     #[error("inode {0} has no links and is not listed as an orphan")]
     Forgotten(Ino),
-    #[error("{0} is listed as an orphan and is none")]
+    #[error("{0} is listed as an orphan but is not one")]
     NoOrphan(Ino),
     #[error("an extent or attribute belongs to {0}, which cannot have it")]
     Stray(Ino),
     #[error("file {ino}: the extent that ends at {end} is empty or of another length than its bytes")]
     ExtentLength { ino: Ino, end: u64 },
-    #[error("file {ino}: what ends at {end} overlaps what is before it")]
+    #[error("file {ino}: the extent that ends at {end} overlaps the one before it")]
     Overlap { ino: Ino, end: u64 },
     #[error("file {ino}: the inline extent that ends at {end} crosses a piece")]
     PieceCrossed { ino: Ino, end: u64 },

@@ -36,7 +36,7 @@ impl fmt::Display for Why {
         match self {
             Why::Refused(Errno::ENOENT) => f.write_str("not found"),
             Why::Refused(Errno::EISDIR) => f.write_str("it is a folder"),
-            Why::Refused(Errno::ENOTDIR) => f.write_str("a part of the path is no folder"),
+            Why::Refused(Errno::ENOTDIR) => f.write_str("a part of the path is not a folder"),
             Why::Refused(Errno::ENOSPC) => f.write_str("the cluster's disks are full"),
             Why::Refused(Errno::ETIMEDOUT) => f.write_str("the cluster did not answer in time; it may still happen"),
             Why::Refused(errno) => errno.fmt(f),

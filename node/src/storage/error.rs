@@ -39,7 +39,7 @@ pub enum StorageError {
         "refused a snapshot for {path}: {why}. The state that was there stays; fetch the snapshot again, from another node"
     )]
     BadSnapshot { path: PathBuf, why: String },
-    #[error("refused to {what} {path}: {why}. This is a mistake in baton, not in the disk; nothing was written")]
+    #[error("refused to {what} {path}: {why}. This is a bug in baton, not a fault of the disk; nothing was written")]
     Refused { what: &'static str, path: PathBuf, why: String },
     #[error(
         "cannot {what} {path}: an earlier write to it failed, and the contents of the disk are unknown. Start the node again"

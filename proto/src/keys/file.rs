@@ -13,7 +13,7 @@ pub enum KeyError {
     Io { what: &'static str, path: PathBuf, source: io::Error },
     #[error("other users have access to {path}, so it is refused. Type: chmod 600 {path}")]
     Exposed { path: PathBuf },
-    #[error("{path} is damaged, or is no file that `{made_by}` has made. Copy or make it again")]
+    #[error("{path} is damaged, or was not made by `{made_by}`. Copy or make it again")]
     Malformed { path: PathBuf, made_by: &'static str },
 }
 

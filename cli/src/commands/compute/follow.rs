@@ -114,7 +114,7 @@ impl Following {
                     Err(Over::ForAll(failure)) => return Err(failure),
                     Err(Over::Elsewhere(why)) => why,
                 };
-                tracing::debug!("{node} tells nothing more of the job: {why}");
+                tracing::debug!("{node} stopped reporting on the job: {why}");
                 if interrupt::came() {
                     return Err(Failure::Interrupted);
                 }

@@ -172,7 +172,7 @@ impl Compute {
 fn numbers(words: &[OsString]) -> Result<Input<'_>, Failure> {
     if let Some(word) = words.iter().find(|word| !is_number(word.as_bytes())) {
         return Err(Failure::Usage(format!(
-            "{word:?} is no number such as 12 or -3.5. To add up the numbers in a file: baton compute sum PATH"
+            "{word:?} is not a number such as 12 or -3.5. To add up the numbers in a file: baton compute sum PATH"
         )));
     }
     Ok(Input::Numbers(words.iter().flat_map(|word| [word.as_bytes(), b"\n"].concat()).collect()))

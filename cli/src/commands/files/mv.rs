@@ -41,7 +41,7 @@ impl OnFiles for Mv {
         let (tree, to) = (&at.tree, at.path(&self.to)?);
         let into = tree.look(&to).is_ok_and(|found| found.kind == Kind::Directory);
         if !into && self.from.len() > 1 {
-            return Err(Failure::Usage(format!("{to} is no folder: several files can only be moved into one")));
+            return Err(Failure::Usage(format!("{to} is not a folder: several files can only be moved into one")));
         }
         let how = if self.no_clobber { RenameHow::NoReplace } else { RenameHow::Replace };
         each(&self.from, |typed| {

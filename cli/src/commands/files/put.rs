@@ -267,7 +267,7 @@ impl Sender<'_> {
         };
         let stored = store();
         if interrupt::came() {
-            complain!("{to} is as it was");
+            complain!("{to} is unchanged");
             return Err(Failure::Interrupted);
         }
         stored.map_err(cannot("write", to))?;

@@ -193,7 +193,7 @@ impl SyncCommand {
                 Ok(Heard::Everything(side)) => _ = everything.insert(side),
                 Ok(Heard::Over(failure)) => return Err(failure),
                 Ok(_) => {}
-                Err(_) => return Err(Failure::Failed("nothing is heard of the cluster any more".into())),
+                Err(_) => return Err(Failure::Failed("the cluster has stopped reporting changes".into())),
             }
         }
         engine.look_at_both()?;
@@ -266,7 +266,7 @@ fn wait(heard: &Receiver<Heard>) -> Result<Vec<Heard>, Failure> {
             }
             Err(RecvTimeoutError::Timeout) => return Ok(all),
             Err(RecvTimeoutError::Disconnected) => {
-                return Err(Failure::Failed("nothing is heard of either side any more".into()));
+                return Err(Failure::Failed("both sides have stopped reporting changes".into()));
             }
         }
         if began.elapsed() > PATIENCE {

@@ -62,7 +62,7 @@ impl fmt::Display for Position {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no position in the log: expected a number as in 4711 or 4711.2")]
+#[error("{0:?} is not a position in the log: expected a number as in 4711 or 4711.2")]
 pub struct NoPosition(String);
 
 impl FromStr for Position {
