@@ -103,7 +103,7 @@ fn a_listing_shows_no_new_names_and_the_next_one_shows_all() {
     assert_eq!(
         dir.read().map(|entry| entry.unwrap().file_name().to_owned()),
         None,
-        "the others have other names by now"
+        "the other entries were renamed meanwhile"
     );
     dir.rewind();
     assert_eq!(dir.count(), 2 * N + 2);

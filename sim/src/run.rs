@@ -60,7 +60,7 @@ fn run_world(plan: Plan) -> Verdict {
             Err(why) => scene.fail(why),
         }
     }
-    *scene.stats.faults.entry("what was covered freed in steps").or_default() += nodes.applied("Settle");
+    *scene.stats.faults.entry("covered extents freed in steps").or_default() += nodes.applied("Settle");
     scene.stats.simulated_us = scene.now;
     scene.stats.events = scene.trace.events();
     scene.stats.open = scene.evidence.history.records.iter().filter(|r| r.is_open()).count() as u64;

@@ -198,6 +198,6 @@ mod tests {
         assert_eq!(node_of(&world.store, 1), 1, "the other file's rule counts");
         world.write(far, 0, b"short");
         let short = CopyRange { from: far, to: two, ..copy(two) };
-        assert_eq!(world.run(&Cred::ROOT, short), Ok(Answer::Copied(5)), "what lies in the state is everywhere");
+        assert_eq!(world.run(&Cred::ROOT, short), Ok(Answer::Copied(5)), "inline data is on every node");
     }
 }

@@ -190,7 +190,7 @@ fn each_attempt_in_vain_doubles_the_time_to_the_next() {
     s.says(ToMount::Again);
     assert_eq!(sent(&mut s), (1, 1));
     s.wait(2_000_000);
-    assert_eq!(sent(&mut s), (1, 1), "what is lost now is another thing");
+    assert_eq!(sent(&mut s), (1, 1), "a new loss starts with the short delay");
 }
 
 #[test]
@@ -270,7 +270,7 @@ fn many_agains_at_once_are_heeded_once() {
     }
     assert_eq!(s.numbers(), [(1, 0)]);
     s.wait(60_000);
-    assert_eq!(s.numbers(), [(1, 0)], "what was asked for meanwhile is not forgotten");
+    assert_eq!(s.numbers(), [(1, 0)], "a call that came meanwhile is sent");
     s.wait(60_000);
     assert_eq!(s.numbers(), []);
 }
@@ -430,7 +430,7 @@ fn a_read_of_more_pieces_than_fit_an_answer_is_of_one_moment_and_not_short() {
     };
     says(&mut s, 1, 7, b"old ", (10, 100));
     says(&mut s, 2, 8, b"bytes", (14, 96));
-    assert!(!s.out.iter().any(|o| matches!(o, Output::Respond { .. })), "they are of two moments");
+    assert!(!s.out.iter().any(|o| matches!(o, Output::Respond { .. })), "the two layouts are from different moments");
     says(&mut s, 3, 8, b"all ", (10, 100));
     says(&mut s, 4, 8, b"byte", (14, 96));
     says(&mut s, 5, 8, b"s in", (18, 92));
@@ -492,7 +492,7 @@ fn a_read_fails_of_a_damaged_slice_if_the_file_still_refers_to_it() {
     s.give(Input::Got { call, outcome: Err(SliceFault::Damaged) });
     s.says(ToMount::Answer { id: 2, reply: layout(2), facts: Vec::new() });
     s.give(Input::Got { call, outcome: Err(SliceFault::Damaged) });
-    assert_eq!(s.outcomes(), [], "each was read by a layout of which it is not known whether it was the last");
+    assert_eq!(s.outcomes(), [], "each read used a layout that may be outdated");
     s.says(ToMount::Answer { id: 3, reply: layout(2), facts: Vec::new() });
     s.give(Input::Got { call, outcome: Err(SliceFault::Damaged) });
     assert_eq!(s.outcomes(), [(call, Err(Errno::EIO))]);
@@ -633,5 +633,5 @@ fn a_lost_session_takes_its_locks_along_until_their_files_are_closed() {
     s.call(Call::Release(handle));
     s.out.clear();
     s.call(write);
-    assert_eq!(s.numbers(), [(1, 0)], "closed, it is a file like any other");
+    assert_eq!(s.numbers(), [(1, 0)], "the file works again after it was closed");
 }

@@ -434,7 +434,7 @@ fn a_leader_whose_disk_hangs_does_not_fill_its_memory() {
     cluster.held_disks.clear();
     cluster.finish_disk(leader);
     cluster.pass(TICK_US);
-    assert_eq!(cluster.replies().len(), 600, "what waited goes on when the disk does");
+    assert_eq!(cluster.replies().len(), 600, "waiting commands go on when the disk does");
 }
 
 #[test]
@@ -506,7 +506,7 @@ fn the_leader_stays_if_all_disks_hang() {
     cluster.pass(6_000_000);
     assert_eq!(cluster.leader(), leader);
     assert_eq!(cluster.replies().len(), 0);
-    assert!(cluster.reads(leader), "what was there before can be read");
+    assert!(cluster.reads(leader), "existing data can be read");
     for id in std::mem::take(&mut cluster.held_disks) {
         cluster.finish_disk(id);
     }
@@ -555,7 +555,7 @@ fn growth_is_refused_when_no_majority_has_room() {
     assert!(matches!(answers(&mut cluster, mkdir("a")), Reply::Done(_)), "two have room");
     cluster.cut.insert(third);
     cluster.pass(1_500_000);
-    assert!(matches!(answers(&mut cluster, mkdir("a2")), Reply::Done(_)), "one that is not heard for a moment");
+    assert!(matches!(answers(&mut cluster, mkdir("a2")), Reply::Done(_)), "a node is silent for a moment");
     for _ in 0..5 {
         room(&mut cluster, leader, 1 << 39);
         cluster.mount_says(leader, ToNode::Alive);
@@ -574,7 +574,7 @@ fn growth_is_refused_when_no_majority_has_room() {
     room(&mut cluster, third, 1 << 20);
     assert_eq!(answers(&mut cluster, mkdir("c")), Reply::Failed(Errno::ENOSPC));
     let rmdir = Op::Rmdir(crate::meta::ops::Rmdir { dir: Ino::ROOT, name: Name::new(b"a").unwrap() });
-    assert!(matches!(answers(&mut cluster, rmdir), Reply::Done(_)), "what makes room is done");
+    assert!(matches!(answers(&mut cluster, rmdir), Reply::Done(_)), "a command that frees room is accepted");
 }
 
 #[test]
@@ -610,7 +610,7 @@ fn a_node_that_lost_its_disk_votes_only_when_it_has_caught_up() {
     cluster.cut.insert(leader);
     cluster.pass(5_000_000);
     let others = cluster.peers.iter().filter(|(id, _)| **id != leader);
-    assert!(others.clone().all(|(_, p)| !p.machine.leads()), "one that forgot its vote helped to elect");
+    assert!(others.clone().all(|(_, p)| !p.machine.leads()), "a node that forgot its vote took part in an election");
     assert!(!cluster.machine(lost).status().member);
     cluster.cut.clear();
     cluster.pass(5_000_000);

@@ -137,7 +137,7 @@ mod tests {
         let regions = (1..=5).map(|node| (NodeId(node), region(node))).collect();
         let topology = Topology { regions, ..Topology::default() };
         assert_eq!(parents(&topology, 2, &[1, 2, 3, 4, 5]), [(1, 2), (3, 2), (4, 3), (5, 2)]);
-        assert_eq!(parents(&topology, 2, &[1, 2, 4, 5]), [(1, 2), (4, 2), (5, 2)], "a hub is gone: another one is");
+        assert_eq!(parents(&topology, 2, &[1, 2, 4, 5]), [(1, 2), (4, 2), (5, 2)], "another node replaces a lost hub");
     }
 
     #[test]

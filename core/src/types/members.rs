@@ -300,7 +300,7 @@ mod tests {
         assert_eq!(fourth, NodeId(4));
         assert_eq!(members.next_step(NodeId(1), &all(&members), &ids([])), None);
         let (again, same) = members.after(&MemberChange::Join { address: "new:1".into() }).unwrap();
-        assert_eq!((&again, same), (&members, fourth), "who asks twice is there once");
+        assert_eq!((&again, same), (&members, fourth), "a node that asks twice is listed once");
         let (members, _) = members.after(&MemberChange::Join { address: "new:2".into() }).unwrap();
         assert_eq!(
             settle(members.clone(), NodeId(1), &ids(1..=4), &ids([])).voters().len(),
@@ -317,7 +317,7 @@ mod tests {
         let ready = ids([1, 3, 4]);
         assert_eq!(members.next_step(NodeId(1), &ready, &ids([])), Some(MemberChange::Promote(new)));
         let kept = settle(members.clone(), NodeId(1), &ready, &ids([]));
-        assert!(kept.nodes.contains_key(&dead), "what it keeps is still needed");
+        assert!(kept.nodes.contains_key(&dead), "the node's replicas are still needed");
         let members = settle(members, NodeId(1), &ready, &ids([2]));
         assert_eq!(members.voters(), [NodeId(1), NodeId(3), NodeId(4)]);
         assert!(members.was_removed(dead) && !members.was_removed(NodeId(5)));

@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn words_name_services_and_services_are_named_by_the_same_words() {
         let named = |text: &str| -> Services { text.split_whitespace().map(|word| word.parse().unwrap()).collect() };
-        assert_eq!(named(""), Services::ALL, "who says nothing serves everything");
+        assert_eq!(named(""), Services::ALL, "a node serves everything by default");
         for (typed, shown) in [
             ("files compute", "files, compute"),
             ("files", "files"),

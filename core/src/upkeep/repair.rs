@@ -424,7 +424,7 @@ mod tests {
         let reader = state(&four(), &full, &room);
         let mut repair = Repair::new(ME, LISTED_WITHIN_US);
         let (first, ended) = walk(&mut repair, &reader, 0, &[], Made::Replica);
-        assert_eq!((first, ended.survey.to_move), (vec![], 0), "it has not looked yet who keeps what");
+        assert_eq!((first, ended.survey.to_move), (vec![], 0), "the walk has not checked the replicas yet");
         let (second, ended) = walk(&mut repair, &reader, 1, &[], Made::Replica);
         assert!(second.len() > 5 && second.iter().all(|order| order.instead_of.is_some()), "{second:?}");
         assert_eq!((ended.survey.to_move, ended.all_is_well), (second.len() as u64 * u64::from(MIB), false));

@@ -297,7 +297,7 @@ mod tests {
         };
         assert_eq!((0..20).filter(|number| freezes(&mut view, *number)).count(), LAYERS_MAX);
         view.store();
-        assert!(freezes(&mut view, 20), "the state store was given what there was");
+        assert!(freezes(&mut view, 20), "the state store has got all changes");
         assert!(view.layers().count() <= 2 * LAYERS_MAX + 2);
     }
 }

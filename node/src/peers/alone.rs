@@ -112,7 +112,7 @@ mod tests {
         assert!(alone.told(NodeId(1), Said::None) && !alone.is_sure());
         assert!(alone.told(NodeId(3), Said::None) && alone.is_sure());
         alone.will_ask(NodeId(4));
-        assert!(alone.is_sure(), "one that joins later knows no more than the others");
+        assert!(alone.is_sure(), "a node that joins later knows no more than the others");
         assert!(alone.told(NodeId(3), Said::Another) && !alone.is_sure());
         assert!(alone.told(NodeId(3), Said::None) && !alone.is_sure(), "all are asked anew");
         assert!([1, 4].map(NodeId).into_iter().all(|node| alone.told(node, Said::None)) && alone.is_sure());

@@ -47,6 +47,10 @@ mod tests {
         assert_eq!(look(0, 100, 0, &[(4, 90)]), (None, None, vec![(4, None)]));
         assert_eq!(look(10, 60, 0, &[(4, 60), (5, 7)]), (Some(15), None, vec![(4, Some(20)), (5, None)]));
         assert_eq!(look(20, 0, 5_000, &[]), (None, None, vec![]));
-        assert_eq!(look(30, 0, 4_000, &[(4, 9)]), (None, Some(40), vec![(4, None)]), "it was called off between");
+        assert_eq!(
+            look(30, 0, 4_000, &[(4, 9)]),
+            (None, Some(40), vec![(4, None)]),
+            "the removal was cancelled in between"
+        );
     }
 }

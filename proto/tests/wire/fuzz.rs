@@ -25,7 +25,7 @@ where
     if let Ok(wire) = W::decode(bytes)
         && let Ok(ours) = T::try_from(wire)
     {
-        let again = W::decode(W::from(ours).encode_to_vec().as_slice()).expect("what prost wrote, it reads");
+        let again = W::decode(W::from(ours).encode_to_vec().as_slice()).expect("prost reads its own output");
         assert!(T::try_from(again).is_ok());
     }
 }

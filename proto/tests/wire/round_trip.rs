@@ -14,7 +14,7 @@ where
     T: TryFrom<W, Error = baton_proto::BadMessage> + Clone + PartialEq + Debug,
 {
     let bytes = W::from(ours.clone()).encode_to_vec();
-    let wire = W::decode(bytes.as_slice()).expect("what prost wrote, it reads");
+    let wire = W::decode(bytes.as_slice()).expect("prost reads its own output");
     assert_eq!(T::try_from(wire), Ok(ours));
 }
 

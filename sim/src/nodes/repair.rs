@@ -19,7 +19,7 @@ impl Nodes {
         let Ok(Some(mut walking)) = self.all[node].repair.begin(&reader, now) else { return };
         for id in self.all[node].repair.to_drop(&reader, usize::MAX).unwrap_or_default() {
             let is_known = reader.with_state(|state| matches!(state.get(&Key::Slice(id)), Ok(Some(_))));
-            scene.count(if is_known { "copy too many dropped" } else { "copy dropped after a snapshot" });
+            scene.count(if is_known { "spare replica dropped" } else { "replica dropped after a snapshot" });
             self.all[node].disk.slices.drop_slice(id);
         }
         let kept: Vec<SliceId> = self.all[node].disk.slices.ids().collect();

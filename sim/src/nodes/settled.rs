@@ -41,7 +41,7 @@ fn same(nodes: &Nodes) -> Result<(), Unsettled> {
     }
     if let Some(status) = statuses.iter().find(|s| s.tokens.refused > 0) {
         let (node, tokens) = (status.node, &status.tokens);
-        return Err(Unsettled::Wrong(format!("node {node} was told of tokens what cannot be: {tokens:?}")));
+        return Err(Unsettled::Wrong(format!("node {node} got an impossible message about tokens: {tokens:?}")));
     }
     let newest = nodes.newest_build();
     if let Some(status) = statuses.iter().find(|s| s.in_force != Some(newest)) {
@@ -98,9 +98,11 @@ fn whole(nodes: &Nodes, plan: &Plan, alive: &[SessionId], state: BTreeMap<Key, V
             Key::Session(session) if !alive.contains(session) => {
                 return Err(Unsettled::NotYet(format!("session {session} of a dead mount is not over")));
             }
-            Key::Orphan(Ino(ino)) => return Err(Unsettled::NotYet(format!("orphan {ino} is open nowhere and there"))),
+            Key::Orphan(Ino(ino)) => {
+                return Err(Unsettled::NotYet(format!("orphan {ino} still exists, though nobody has it open")));
+            }
             Key::Cover(Ino(ino), _) => {
-                return Err(Unsettled::NotYet(format!("what file {ino} had before is not freed")));
+                return Err(Unsettled::NotYet(format!("the old extents of file {ino} are not freed")));
             }
             _ => {}
         }
@@ -131,14 +133,17 @@ fn whole(nodes: &Nodes, plan: &Plan, alive: &[SessionId], state: BTreeMap<Key, V
     }
     for (at, sim) in nodes.all.iter().enumerate().filter(|(_, sim)| !sim.gone) {
         let Some(mut shares) = sim.repair.shares().cloned() else {
-            return Err(Unsettled::NotYet(format!("node {} does not look what should move", at + 1)));
+            return Err(Unsettled::NotYet(format!("node {} does not look for replicas to move", at + 1)));
         };
         let Some(members) = members else { continue };
         let slices =
             state.0.values().filter_map(|value| if let Value::Slice(info) = value { Some(info) } else { None });
         if let Some(takeover) = slices.filter_map(|info| shares.takeover(members, info, rule_for(info).as_ref())).next()
         {
-            return Err(Unsettled::NotYet(format!("by what node {} found, {takeover:?} is to be done", at + 1)));
+            return Err(Unsettled::NotYet(format!(
+                "the walk of node {} shows that {takeover:?} is still to be done",
+                at + 1
+            )));
         }
     }
     let report = check::check(&state).map_err(|e| Unsettled::Wrong(format!("the state cannot be walked: {e:?}")))?;

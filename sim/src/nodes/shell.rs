@@ -121,7 +121,7 @@ impl Nodes {
 
     fn send_peer(&self, scene: &mut Scene, from: usize, to: NodeId, message: ToPeer) {
         match &message {
-            ToPeer::Admitted { .. } => scene.count("command let in by a node"),
+            ToPeer::Admitted { .. } => scene.count("command admitted by a node"),
             ToPeer::Tokens { parcel, .. } if parcel.number > 0 => scene.count("tokens on their way"),
             _ => {}
         }

@@ -21,7 +21,7 @@ enum Command {
 fn main() -> ExitCode {
     match Command::parse() {
         Command::Work { root, records, number } => {
-            eprintln!("a call failed as none may: {}", Program::new(&root, &records, number).run());
+            eprintln!("a call failed with an unexpected error: {}", Program::new(&root, &records, number).run());
             ExitCode::FAILURE
         }
         Command::Judge { records } => match judge_again(&records) {

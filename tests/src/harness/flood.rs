@@ -48,7 +48,7 @@ fn little(folder: &Path, pause: Duration, stop: &AtomicBool) -> Rounds {
         let began = Instant::now();
         let (new, kept) = (folder.join("new"), folder.join(format!("kept-{}", number % 100)));
         let mut file = File::create(&new).expect("a file");
-        file.write_all(b"a little").and_then(|()| file.sync_all()).expect("what was written");
+        file.write_all(b"a little").and_then(|()| file.sync_all()).expect("the small file is written and synced");
         drop(file);
         std::fs::rename(&new, &kept).expect("its name");
         assert_eq!(std::fs::metadata(&kept).expect("its size").len(), 8);

@@ -174,7 +174,11 @@ mod tests {
         assert_eq!(locks.held_against(&lock(4, 0, 9, false)), None);
         locks.let_go(&lock(1, 0, u64::MAX, true));
         locks.grant();
-        assert_eq!((&locks.held[..], locks.waiting.len()), (&[lock(2, 0, 9, true)][..], 1), "who came first is first");
+        assert_eq!(
+            (&locks.held[..], locks.waiting.len()),
+            (&[lock(2, 0, 9, true)][..], 1),
+            "the first waiter gets the lock"
+        );
     }
 
     #[test]

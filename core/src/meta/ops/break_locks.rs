@@ -121,8 +121,8 @@ mod tests {
             [FileLock { by, kind: LockKind::Process, pid: 7, start: 0, end: u64::MAX, exclusive: true }]
         );
         assert_eq!(world.ask(&Cred::ROOT, awaits(ino, 2, 1, 1)), Ok(Answer::Done));
-        assert!(world.waits(ino, 3), "the second one waits on");
-        assert!(world.as_session(2, write(ino)).is_ok(), "who got it writes");
+        assert!(world.waits(ino, 3), "the second waiter still waits");
+        assert!(world.as_session(2, write(ino)).is_ok(), "the new holder may write");
     }
 
     #[test]
@@ -148,15 +148,11 @@ mod tests {
         for op in refused {
             assert_eq!(world.as_session(1, op.clone()), fails(Errno::EIO), "{op:?}");
         }
-        assert_eq!(world.attr(ino).size, 4, "what was written before stays");
+        assert_eq!(world.attr(ino).size, 4, "earlier writes stay");
         // Unlocking, other files and other sessions still work, and so does reading the file.
         let unlock = Unlock { ino, owner: 1, kind: LockKind::Process, start: 0, end: u64::MAX };
         assert_eq!(world.as_session(1, unlock), Ok(Answer::Done));
-        assert_eq!(
-            world.as_session(1, write(ino)),
-            fails(Errno::EIO),
-            "that one owner gave back says nothing of others"
-        );
+        assert_eq!(world.as_session(1, write(ino)), fails(Errno::EIO), "one owner's unlock does not affect the others");
         assert!(world.as_session(1, write(other)).is_ok());
         let away = CopyRange { from: ino, from_offset: 0, to: other, to_offset: 0, len: 4 };
         assert_eq!(world.as_session(1, away), Ok(Answer::Copied(4)));
@@ -189,7 +185,7 @@ mod tests {
             assert_eq!(world.as_session(session, shared), Ok(Answer::Done));
         }
         assert_eq!(world.as_session(3, lock(ino, 1, Some(1))), Ok(Answer::Queued));
-        assert_eq!(world.break_locks(ino, Some(3)), [], "who waits holds nothing");
+        assert_eq!(world.break_locks(ino, Some(3)), [], "a waiter holds no lock");
         assert_eq!(world.break_locks(ino, Some(2)).len(), 1);
         assert_eq!(world.as_session(2, write(ino)), fails(Errno::EIO));
         assert!(world.as_session(1, write(ino)).is_ok());

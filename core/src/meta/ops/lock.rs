@@ -286,7 +286,11 @@ mod tests {
         assert!(is_refused(as_session(&mut world, 1, flock(true, 1, None))), "the other one has it");
         assert_eq!(as_session(&mut world, 1, flock(true, 2, None)), Ok(Answer::Done), "and is alone now");
         assert_eq!(as_session(&mut world, 1, flock(true, 1, Some(5))), Ok(Answer::Queued));
-        assert_eq!(as_session(&mut world, 1, flock(false, 2, None)), Ok(Answer::Done), "weaker it may always be");
+        assert_eq!(
+            as_session(&mut world, 1, flock(false, 2, None)),
+            Ok(Answer::Done),
+            "a lock can always be downgraded"
+        );
         assert_eq!(as_session(&mut world, 1, flock(false, 3, None)), Ok(Answer::Done));
         assert_eq!(as_session(&mut world, 1, flock(true, 2, Some(6))), Ok(Answer::Queued));
         let end = Unlock { ino, owner: 3, kind: Flock, start: 0, end: u64::MAX };

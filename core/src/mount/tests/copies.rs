@@ -250,7 +250,7 @@ fn the_results_of_an_own_command_are_known_with_its_reply() {
     s.call(Call::Do(Mkdir { dir: Ino::ROOT, name: name("f"), mode: 0o755 }.into()));
     s.out.clear();
     s.says(ToMount::Copies(vec![(1, of_name("f"))]));
-    assert_eq!(s.told(), [], "it is the mount's with the reply");
+    assert_eq!(s.told(), [], "the mount gets the copy with the reply");
     s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Attr(attr(5))))]));
     s.out.clear();
     assert!(s.knows(&lookup("f")));

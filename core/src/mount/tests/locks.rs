@@ -361,5 +361,5 @@ fn a_long_wait_for_a_lock_says_who_has_it() {
     assert_eq!(said, ["a lock that process 77 on other:/mnt has held for 30 s at least"]);
     s.give(Input::Unlinked);
     s.wait(30_000_000);
-    assert_eq!(slow(&mut s).as_deref(), Some("a node that can be reached"), "what it knew of the lock is old");
+    assert_eq!(slow(&mut s).as_deref(), Some("a node that can be reached"), "the last report on the lock is outdated");
 }

@@ -240,7 +240,7 @@ fn the_kernel_is_not_told_to_forget_pages_that_it_is_writing() {
     s.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true });
     s.out.clear();
     s.says(ToMount::Recall(vec![WHOLE]));
-    assert_eq!(s.forgets_pages(), [], "it would wait for the write, and that for it");
+    assert_eq!(s.forgets_pages(), [], "the notice and the write would wait for each other");
     s.forgot(WHOLE, true);
     assert!(s.returned());
     s.done(1);

@@ -84,7 +84,7 @@ mod tests {
         lease.start(5);
         assert_eq!(lease.until(a, &voters, 1000), 0);
         lease.promise(4, b, at(900));
-        assert_eq!(lease.until(a, &voters, 1000), 0, "a promise of another term counts nothing");
+        assert_eq!(lease.until(a, &voters, 1000), 0, "a promise from another term does not count");
         lease.promise(5, b, at(700));
         assert_eq!(lease.until(a, &voters, 1000), 700 + LEASE_US);
         lease.promise(5, c, at(800));

@@ -161,7 +161,7 @@ fn a_copy_given_back_before_the_recall_came_does_not_answer_the_recall() {
     assert_eq!(cluster.recalled(A), [WHOLE_ROOT]);
     // The mount sent this before the recall had come.
     cluster.says(A, ToNode::GaveBack(vec![WHOLE_ROOT]));
-    assert!(!cluster.has_reply(B), "what its kernel knows it says with Returned");
+    assert!(!cluster.has_reply(B), "only Returned shows that the kernel has forgotten");
     cluster.says(A, ToNode::Returned(vec![WHOLE_ROOT]));
     assert!(cluster.has_reply(B));
 }
@@ -197,7 +197,7 @@ fn a_new_leader_waits_for_no_copies_of_the_old_one() {
     while cluster.peers.iter().filter(|(id, p)| **id != old && p.machine.leads()).count() == 0 {
         cluster.pass(TICK_US);
     }
-    assert!(cluster.now > given_until, "it leads while copies of the old one are good");
+    assert!(cluster.now > given_until, "a new node leads while the old leader's copies are valid");
     let session = cluster.attach(B);
     cluster.says(B, ToNode::Commands(vec![Cluster::mkdir(session, 1)]));
     assert!(cluster.has_reply(B));

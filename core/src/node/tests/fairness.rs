@@ -243,7 +243,7 @@ fn a_new_tree_begins_during_a_flood() {
             cluster.says_at(leader, FLOOD, ToNode::Commands(vec![large(flood, number)]));
         }
         let queued = cluster.machine(leader).status().queued;
-        assert!(queued > 0, "what waits is more than goes into the log at once");
+        assert!(queued > 0, "more commands wait than the log takes at once");
         cluster.pass(TICK_US);
         while in_tree(&cluster) && cluster.machine(leader).status().queued > 0 {
             cluster.finish_disks_once();

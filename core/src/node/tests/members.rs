@@ -183,7 +183,7 @@ fn no_node_is_removed_before_the_others_have_their_replicas() {
     cluster.drained(&[leaves]);
     cluster.orders(MemberChange::Leave(leaves)).unwrap();
     cluster.pass(3_000_000);
-    assert!(cluster.has(leaves), "these walks began before it was to leave");
+    assert!(cluster.has(leaves), "these walks began before the removal");
     let leader = cluster.leader();
     let lacks = |cluster: &Cluster| {
         let peers = cluster.machine(leader).status().peers;
@@ -194,7 +194,7 @@ fn no_node_is_removed_before_the_others_have_their_replicas() {
         cluster.walks(id, u64::from(id == new), &[leaves]);
     }
     cluster.pass(3_000_000);
-    assert!(cluster.has(leaves), "one lost its disk, and has not fetched everything again");
+    assert!(cluster.has(leaves), "a node lost its disk, and has not fetched everything again");
     assert_eq!(lacks(&cluster), Some(1));
     let fetching = Fetching { lacks: 1, left_us: Some(7), in_vain: false };
     cluster.peers.get_mut(&new).unwrap().inbox.push(Input::Fetching(fetching));
@@ -204,7 +204,7 @@ fn no_node_is_removed_before_the_others_have_their_replicas() {
     cluster.cut.insert(new);
     cluster.walks(new, 0, &[leaves]);
     cluster.pass(3_000_000);
-    assert!(cluster.has(leaves), "nobody knows what one has that is away");
+    assert!(cluster.has(leaves), "the replicas of an absent node are unknown");
     cluster.cut.clear();
     cluster.pass(3_000_000);
     assert!(!cluster.has(leaves));
@@ -224,7 +224,7 @@ fn a_node_that_is_given_up_is_removed_only_if_it_leaves() {
     assert!(cluster.has(node));
     cluster.orders(MemberChange::Leave(node)).unwrap();
     cluster.pass(3_000_000);
-    assert!(cluster.has(node), "that was said before it was to leave");
+    assert!(cluster.has(node), "that report came before the removal");
     give_up(&mut cluster);
     assert!(!cluster.has(node));
 }
@@ -338,7 +338,7 @@ fn a_surplus_replica_is_removed_when_all_nodes_have_theirs() {
     cluster.pass(2_000_000);
     cluster.walked(leader, spare.clone());
     cluster.pass(2_000_000);
-    assert_eq!(cluster.kept_by(id).len(), 4, "one lacks something: perhaps this");
+    assert_eq!(cluster.kept_by(id).len(), 4, "a node lacks a slice, which may be this one");
     cluster.walked(fourth, spare.clone());
     cluster.pass(2_000_000);
     for _twice in 0..2 {
@@ -374,7 +374,7 @@ fn a_new_replica_is_checked_against_the_current_list_of_nodes() {
     let id = cluster.slice_kept_by(1..=3);
     cluster.orders(MemberChange::Leave(fourth)).unwrap();
     cluster.replicated(fourth, id, Some(1));
-    assert_eq!(cluster.kept_by(id), [1, 2, 3].map(NodeId), "one that leaves takes nobody's place");
+    assert_eq!(cluster.kept_by(id), [1, 2, 3].map(NodeId), "a leaving node replaces no other node");
     assert_eq!(cluster.spare, [(fourth, id)]);
     cluster.orders(MemberChange::Leave(NodeId(3))).unwrap();
     cluster.replicated(fifth, id, Some(1));

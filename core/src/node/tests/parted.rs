@@ -86,7 +86,7 @@ fn commands_that_were_admitted_in_another_tree_are_admitted_again() {
         cluster.pass(TICK_US);
         cluster.renew_at(n2, D);
     }
-    assert_eq!(cluster.machine(leader).status().copies.waiting, 2, "the root is not known to be as it is");
+    assert_eq!(cluster.machine(leader).status().copies.waiting, 2, "the root's state is not known to be current");
     cluster.pass(TICK_US);
     cluster.says_at(n2, D, ToNode::Empty);
     for _ in 0..4 {

@@ -302,7 +302,7 @@ fn a_copy_is_used_when_the_state_has_got_there() {
     inbox.push(Input::Mount { conn: A, message: ask(2) });
     cluster.settle();
     assert_eq!(cluster.holds(node), Some(Mode::Shared));
-    assert!(cluster.told(A).is_empty(), "what it would answer is old");
+    assert!(cluster.told(A).is_empty(), "the node's answer would be stale");
     cluster.cut.clear();
     cluster.pass(200_000);
     assert_eq!(cluster.look_at(node, A), (1, false));

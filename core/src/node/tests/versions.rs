@@ -277,16 +277,20 @@ fn a_node_of_the_old_build_takes_nothing_of_a_later_version_from_a_leader() {
         let (stopped, unspoken) = cluster.stopped.remove(&late).unwrap_or_else(|| panic!("it goes on at {at_entry}"));
         assert_eq!(unspoken.found, 11, "{at_entry}");
         if ends > raise {
-            assert_eq!(unspoken.what, Written::Entry(log[raise].index), "it acts on what it cannot");
+            assert_eq!(
+                unspoken.what,
+                Written::Entry(log[raise].index),
+                "the node acts on a version that it does not know"
+            );
         }
         let unknown = stopped.machine.here.consensus.log().all().find(|entry| newest_of([*entry]) > 10);
-        assert_eq!(unknown, None, "it took what it cannot read");
+        assert_eq!(unknown, None, "the node took an entry that it cannot read");
         let acknowledged = cluster.sent.iter().filter_map(|(from, _, message)| match message {
             ToPeer::Raft(message) if *from == late && !message.reject => Some(message.index),
             _ => None,
         });
         let first_unknown = log.iter().find(|entry| newest_of([*entry]) > 10).map_or(u64::MAX, |entry| entry.index);
-        assert!(acknowledged.max().unwrap_or(0) < first_unknown, "it acknowledged what it cannot read");
+        assert!(acknowledged.max().unwrap_or(0) < first_unknown, "the node acknowledged an entry that it cannot read");
     }
     cluster.applies_a_command(2);
 }

@@ -280,7 +280,10 @@ impl World {
         let here = r.holder == Location::Here;
         let edge_waits = |w: &Waiting<u8>| r.queue.iter().filter(|other| other.who == w.who).count();
         let rules = [
-            (!here || (r.copy && !r.owes && r.asked.is_none()), "who has the token has a copy, owes and asks nothing"),
+            (
+                !here || (r.copy && !r.owes && r.asked.is_none()),
+                "the token's holder has a copy, and neither owes nor asks anything",
+            ),
             (
                 r.held != Some(Mode::Exclusive) || (here && r.copies.is_empty()),
                 "exclusive without the token, or with copies",

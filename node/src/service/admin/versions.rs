@@ -52,7 +52,7 @@ mod tests {
         let line = |speak: &[Option<u32>]| not_raised_yet(Some(10), &nodes(speak));
         assert_eq!(line(&[Some(10), Some(10), Some(10)]), None);
         assert_eq!(line(&[Some(11), Some(11), Some(11)]), None, "it is being raised");
-        assert_eq!(line(&[None, None, Some(10)]), None, "who does not lead does not know");
+        assert_eq!(line(&[None, None, Some(10)]), None, "only the leader knows the versions");
         let two = "version 10 is in force; node 1, 2 speak 11, node 3 does not yet";
         assert_eq!(line(&[Some(11), Some(11), Some(10)]).as_deref(), Some(two));
         let one = "version 10 is in force; node 2 speaks 11, node 1, 3 do not yet";

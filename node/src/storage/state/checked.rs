@@ -196,6 +196,10 @@ mod tests {
         drop(file);
         let file = CheckedFile::open(&path).unwrap().unwrap();
         model[5_000] = 99;
-        assert_eq!(read(&file, 0, 12_288).unwrap(), model, "what was there at the start is the database's to check");
+        assert_eq!(
+            read(&file, 0, 12_288).unwrap(),
+            model,
+            "the database itself checks the blocks from before the start"
+        );
     }
 }

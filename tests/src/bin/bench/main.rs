@@ -187,7 +187,7 @@ fn wait_for(dir: &Path) -> io::Result<()> {
     let start = Instant::now();
     while !dir.is_dir() {
         if start.elapsed() > Duration::from_secs(10) {
-            return Err(io::Error::other(format!("{} is not to be seen: no mount of the same tree?", dir.display())));
+            return Err(io::Error::other(format!("{} is missing: both mounts must show the same tree", dir.display())));
         }
         std::thread::sleep(Duration::from_millis(20));
     }

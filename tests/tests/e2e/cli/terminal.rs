@@ -56,7 +56,7 @@ fn a_mount_that_is_ended_while_it_waits_for_a_node_was_never_there() {
         let at = folder("point");
         let mut mount = begin_mount(&silent.local_addr().unwrap().to_string(), &at);
         let _asked = silent.accept().unwrap();
-        assert!(!is_mounted(&at), "nobody can hang on what no node answers for");
+        assert!(!is_mounted(&at), "nothing is mounted while no node answers");
         mount.signal(signal);
         assert_eq!(mount.wait_for_end(Duration::from_secs(5)).code(), Some(1), "{}", mount.said());
         assert!(!is_mounted(&at) && mount.said().contains("nothing was mounted"), "{}", mount.said());

@@ -63,7 +63,7 @@ fn a_watcher_anywhere_sees_every_mount_and_command() {
     let by = |at: usize| lines[at]["by"].as_str().unwrap().to_owned();
     assert!(by(0).ends_with(one.dir().to_str().unwrap()) && by(3).ends_with(two.dir().to_str().unwrap()), "{lines:#?}");
     let in_folder = [everything[0], everything[1], everything[2], everything[6]];
-    assert_eq!(wait_for(&here, &in_folder).len(), 4, "what is below its new name is another folder's");
+    assert_eq!(wait_for(&here, &in_folder).len(), 4, "changes below the new name belong to another folder");
     // A watcher can go on after any line.
     let after = lines[4]["at"].as_str().unwrap();
     wait_for(&watch(&cluster, &["--after", after]), &everything[5..]);
@@ -156,7 +156,7 @@ fn a_watcher_that_comes_back_too_late_is_told_to_compare_anew() {
     cluster.ids().into_iter().for_each(|id| cluster.restart(id));
     cluster.leader();
     sh(mount.dir(), "mkdir c");
-    eventually("what every node has in its state is not told any more", Duration::from_secs(60), || {
+    eventually("no node reports the old changes any more", Duration::from_secs(60), || {
         cluster.ids().into_iter().for_each(|id| cluster.restart_in_good_order(id));
         let after = lines[0]["at"].as_str().unwrap();
         let mut command = baton();

@@ -207,7 +207,7 @@ fn nobody_leaves_while_another_lacks_what_it_should_keep() {
     eventually("the leader knows what it lacks, and why it does not get it", Duration::from_secs(30), || {
         says(&lacks, " slices that it should keep; waits: its disk is full")
     });
-    eventually("it is said for what the one that leaves waits", Duration::from_secs(30), || {
+    eventually("the status says why the leaving node waits", Duration::from_secs(30), || {
         let why = format!("; waits: node {lost} has not finished checking its own slices");
         says(&format!("node {leaves} leaves: all its slices are copied"), &why)
     });

@@ -50,7 +50,7 @@ fn b2_a_shared_folder_is_in_the_tree_when_its_node_runs() {
     std::fs::remove_file(local.join("sub/song")).unwrap();
     cluster.restart(1);
     has("/host1/later", "changed");
-    eventually("what was removed is gone", SOON, || content(&addresses, "/host1/sub/song").is_none().then_some(()));
+    eventually("the removed file is gone", SOON, || content(&addresses, "/host1/sub/song").is_none().then_some(()));
     let mut names: Vec<PathBuf> = std::fs::read_dir(&local).unwrap().map(|entry| entry.unwrap().path()).collect();
     names.sort();
     assert_eq!(names, ["later", "sub", "theirs"].map(|name| local.join(name)));

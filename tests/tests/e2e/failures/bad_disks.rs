@@ -110,7 +110,7 @@ fn slices_damaged_while_a_node_is_down_are_never_served_and_are_repaired() {
     // This mount begins at the damaged node, and nothing is cached anywhere.
     contents.assert_read(&Mount::start(cluster.address(victim)));
     let said = cluster.process(victim).said();
-    assert!(said.contains("torn by a crash, or damaged"), "the damage was not told:\n{said}");
+    assert!(said.contains("torn by a crash, or damaged"), "the damage was not logged:\n{said}");
     contents.wait_repaired(cluster.data(victim));
     cluster.assert_sound();
 }
@@ -123,9 +123,9 @@ fn slices_damaged_under_a_running_node_are_never_served_and_are_repaired() {
     contents.damage(cluster.data(victim));
     contents.assert_read(&Mount::start(cluster.address(victim)));
     let said = cluster.process(victim).said();
-    assert!(said.contains("is damaged"), "the damage was not told:\n{said}");
+    assert!(said.contains("is damaged"), "the damage was not logged:\n{said}");
     contents.wait_repaired(cluster.data(victim));
-    eventually("the repair is told", Duration::from_secs(5), || {
+    eventually("the repair is logged", Duration::from_secs(5), || {
         cluster.process(victim).said().contains("a damaged slice was replaced").then_some(())
     });
     cluster.assert_sound();
@@ -138,7 +138,7 @@ fn damage_that_nobody_reads_is_found_and_repaired() {
     let victim = follower(&cluster);
     contents.damage(cluster.data(victim));
     contents.wait_repaired(cluster.data(victim));
-    eventually("the damage and the repair are told", Duration::from_secs(5), || {
+    eventually("the damage and the repair are logged", Duration::from_secs(5), || {
         let said = cluster.process(victim).said();
         (said.contains("is damaged") && said.contains("a damaged slice was replaced")).then_some(())
     });
@@ -165,7 +165,7 @@ fn damaged_while_down(damage: impl FnOnce(&Path), must_say: &str) {
     cluster.restart(victim);
     cluster.wait_caught_up(victim, Duration::from_secs(30));
     let said = cluster.process(victim).said();
-    assert!(said.contains(must_say), "the damage was not told:\n{said}");
+    assert!(said.contains(must_say), "the damage was not logged:\n{said}");
     assert!(cluster.process(victim).is_running());
     cluster.assert_sound();
     let other = cluster.ids().into_iter().find(|id| *id != victim).unwrap();
@@ -277,7 +277,7 @@ fn a_full_disk_is_enospc_until_something_is_deleted_and_reading_goes_on() {
     sh(&dir, "mv 0 zero; chmod 600 zero; ls | wc -l");
     sh(&dir, "rm -f [1-9]*");
     disk.make_room();
-    eventually("what was deleted made room", Duration::from_secs(60), || {
+    eventually("the deletion has made room", Duration::from_secs(60), || {
         let again = std::fs::write(dir.join("again"), random(7, 3 << 20));
         again.inspect_err(|error| assert_eq!(error.kind(), std::io::ErrorKind::StorageFull)).ok()
     });
@@ -489,7 +489,7 @@ fn a_deep_check_compares_states_that_go_on_and_takes_the_lead_from_nobody() {
         drop(stops);
         let written = write.join().unwrap();
         assert!(checks.iter().all(Result::is_ok), "{checks:?}");
-        assert!(written > 20, "{written} files is no load");
+        assert!(written > 20, "{written} files are too little load");
     });
     assert_eq!(term(&cluster), before);
 }

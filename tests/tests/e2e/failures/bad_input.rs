@@ -232,7 +232,7 @@ fn commands_and_nodes_go_on_when_nobody_reads_what_they_say() {
     }
     let nowhere = free_address();
     let said = baton().args(["status", &nowhere]).stderr(unread()).output().unwrap();
-    assert_eq!(said.status.code(), Some(3), "what went wrong shows in the exit code all the same");
+    assert_eq!(said.status.code(), Some(3), "the exit code still shows the failure");
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
     let said = baton().args(["status", &address]).stdout(full).output().unwrap();
     let complaint = String::from_utf8_lossy(&said.stderr).into_owned();

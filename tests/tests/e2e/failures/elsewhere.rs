@@ -102,7 +102,7 @@ fn gap(cluster: &mut Cluster, signal: Signal) -> Duration {
         drop(stops);
         works.join().unwrap()
     });
-    assert!(operations > 10, "{operations} operations is no program");
+    assert!(operations > 10, "{operations} operations are too few");
     if signal == Signal::KILL {
         cluster.kill(victim);
         cluster.restart(victim);

@@ -95,7 +95,7 @@ fn a_mount_that_hangs_ends_when_it_is_told_to_and_its_programs_come_free() {
     scene.cut_off();
     scene.ends_by(Signal::TERM);
     come_free(readers);
-    assert!(std::fs::read_dir(scene.mount.dir()).unwrap().next().is_none(), "it is mounted still");
+    assert!(std::fs::read_dir(scene.mount.dir()).unwrap().next().is_none(), "the mount is still there");
 }
 
 /// Python maps files for us: this workspace has no unsafe code.

@@ -143,7 +143,7 @@ fn one_of_three(which: &str, pick: impl Fn(&Cluster) -> u64) {
     let started = Instant::now();
     let promised = under_load(&folders, || {
         let hang_on_it = cluster.status(victim).mounts.into_iter().filter(|mount| mount.node == victim);
-        assert!(hang_on_it.count() > 0, "no mount hangs on the {which} any more");
+        assert!(hang_on_it.count() > 0, "no mount uses the {which} any more");
         cluster.kill(victim);
         std::thread::sleep(Duration::from_secs(4));
     });
@@ -207,7 +207,7 @@ fn a_killed_mount_ends_after_its_lease_and_what_it_held_open_is_reaped() {
         (cluster.status(cluster.leader()).mounts.len() == 1).then_some(())
     });
     println!("the killed mount's session ended after {:?}", started.elapsed());
-    eventually("what it held open is reaped", Duration::from_secs(20), || {
+    eventually("the mount's open orphans are freed", Duration::from_secs(20), || {
         (inodes() + names.len() as u64 <= with_held).then_some(())
     });
     cluster.assert_sound();

@@ -125,7 +125,7 @@ impl Scene {
                 let of_hard = FILES.map(|file| read_later(&self.hard, file));
                 for read in &of_soft {
                     let read = read.recv_timeout(3 * SOFT_TIMEOUT).expect("a soft mount gives up");
-                    let errno = read.got.expect_err("nobody can know it there").raw_os_error();
+                    let errno = read.got.expect_err("the minority cannot know the content").raw_os_error();
                     assert_eq!(errno, Some(rustix::io::Errno::TIMEDOUT.raw_os_error()), "{}", read.file);
                 }
                 assert!(of_hard.iter().all(|read| read.try_recv().is_err()), "a hard mount waits");

@@ -15,7 +15,7 @@ fn a_write_of_a_mebibyte_goes_over_a_way_that_takes_it_in_seconds() {
     let began = Instant::now();
     std::fs::write(Mount::start(&first).path("file"), &bytes).unwrap();
     let took = began.elapsed();
-    assert!(took > Duration::from_secs(10), "the way is not narrow: {took:?}");
-    assert!(took < Duration::from_secs(60), "it was begun again: {took:?}");
+    assert!(took > Duration::from_secs(10), "the link is not slow: {took:?}");
+    assert!(took < Duration::from_secs(60), "the transfer was restarted: {took:?}");
     assert!(std::fs::read(Mount::start(&second).path("file")).unwrap() == bytes);
 }

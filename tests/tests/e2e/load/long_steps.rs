@@ -92,7 +92,7 @@ impl Beside {
 
     /// Waits until there are no more objects than these, and no more bytes taken.
     fn freed_to(&self, (inodes, allocated): (u64, u64)) {
-        eventually("what was removed is freed", Duration::from_secs(600), || {
+        eventually("the removed files are freed", Duration::from_secs(600), || {
             let now = self.takes();
             (now.0 <= inodes && now.1 <= allocated).then_some(())
         });
@@ -141,7 +141,7 @@ fn a_file_of_very_many_extents_holds_nobody_up() {
         file.set_len(len()).unwrap();
         let mut byte = [1];
         file.read_exact_at(&mut byte, len() / 2).unwrap();
-        assert_eq!(byte, [0], "what was cut off does not come back");
+        assert_eq!(byte, [0], "truncated bytes do not come back");
     });
     beside.during("O_TRUNC, and writing anew", file("f"), |_, path| {
         std::fs::write(&path, vec![b'c'; len() as usize]).unwrap();

@@ -140,7 +140,7 @@ fn a5_holders_and_waiters_are_shown_in_order() {
         assert_eq!(first, (&true.into(), &false.into(), &"flock".into()), "{locks:?}");
         assert!(locks[1..].iter().all(|lock| lock["waiting"] == true && lock["exclusive"] == false), "{locks:?}");
         let of_b = locks[1]["mount"].as_str().unwrap();
-        assert!(of_b.ends_with(b.dir().to_str().unwrap()), "the first who waits stays the first: {locks:?}");
+        assert!(of_b.ends_with(b.dir().to_str().unwrap()), "the first waiter keeps its place: {locks:?}");
     }
 }
 
@@ -235,7 +235,7 @@ fn a_lock_that_is_broken_passes_on_and_its_holder_writes_no_more() {
     let mut waiter = Process::start("waiter", command);
     let addresses = cluster.addresses();
     let waits = || (locks(&["ls", &addresses])["locks"].as_array().unwrap().len() == 2).then_some(());
-    eventually("who waits", Duration::from_secs(10), waits);
+    eventually("the waiter is listed", Duration::from_secs(10), waits);
 
     let broken = locks(&["break", &addresses, &inode]);
     let broken = broken["broken"].as_array().unwrap();

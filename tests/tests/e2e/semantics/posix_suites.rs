@@ -126,7 +126,7 @@ fn pjdfstest_finds_no_fault() {
     assert!(all.failed.is_empty(), "{:?}\n{}", all.failed, all.said);
     let skipped: BTreeSet<&str> =
         all.skipped.iter().map(String::as_str).filter(|test| !test.contains("::erofs_")).collect();
-    assert_eq!(skipped, BTreeSet::from(SKIPPED), "what is skipped stands in docs/posix.md with its reason");
+    assert_eq!(skipped, BTreeSet::from(SKIPPED), "docs/posix.md lists each skipped test with its reason");
     assert_eq!(all.passed + remounts.passed + skipped.len(), 398, "{}", all.said);
 }
 

@@ -169,7 +169,7 @@ fn the_machine_of_a_node_only_conducts() {
         assert!(!code(file).contains("NodeMachine"), "{} names the machine", file.display());
     }
     let text = std::fs::read_to_string(&conductor).expect("the machine's source");
-    assert!(text.lines().count() <= 300, "nobody reads the order of a step at once any more");
+    assert!(text.lines().count() <= 300, "the machine's file is too long to read at once");
     let code = code(&conductor);
     let (_, fields) = code.split_once("pub struct NodeMachine {\n").expect("the machine");
     let (fields, _) = fields.split_once("\n}").expect("the end of the machine's fields");

@@ -118,7 +118,7 @@ fn a_file_with_several_names_is_told_of_under_the_newest() {
     assert_eq!(watched.told(write(ino)), ["Written /g"]);
     watched.told(Link { ino, dir: R, name: name("h") });
     watched.told(Unlink { dir: R, name: name("h") });
-    assert_eq!(watched.told(write(ino)), ["Written ?"], "which of the others it has is not looked for");
+    assert_eq!(watched.told(write(ino)), ["Written ?"], "the file's other names are not searched");
     assert_eq!(watched.told(rename((R, "g"), (R, "i"), RenameHow::Replace)), ["Renamed /g -> /i"]);
     assert_eq!(watched.told(write(ino)), ["Written /i"]);
 }
