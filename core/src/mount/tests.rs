@@ -301,7 +301,7 @@ fn messages_about_another_session_are_ignored() {
 
 /// Seed 1200094: a mount took its old session for the one it had asked for, and its node the new one.
 #[test]
-fn a_mount_that_was_fenced_takes_no_welcome_to_what_it_greeted_with_before() {
+fn a_fenced_mount_ignores_the_welcome_to_an_earlier_greeting() {
     let mut s = Script::connected();
     s.gone(1);
     s.welcome_for(7, 1);
@@ -344,7 +344,7 @@ fn a_fenced_mount_fails_what_may_have_happened_and_begins_anew() {
 }
 
 #[test]
-fn who_holds_waits_for_opens_that_began_before() {
+fn the_answer_about_open_orphans_waits_for_earlier_opens() {
     let mut s = Script::connected();
     s.call(Call::Open { ino: Ino(5), read: true, write: false, exec: false });
     s.out.clear();

@@ -438,7 +438,7 @@ fn a_leader_whose_disk_hangs_does_not_fill_its_memory() {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_leaves_the_lead_to_one_whose_does_not() {
+fn a_leader_with_a_hanging_disk_hands_over_to_a_healthy_node() {
     let mut cluster = Cluster::formed();
     let (hangs, follower) = (cluster.leader(), cluster.follower());
     let session = cluster.greet(follower);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   data folder   is opened on the caller's thread, so that the caller hears what is wrong with it
-//!   peers         are dialled; what they say waits until the runner takes it
+//!   peers         are dialled; their messages wait until the runner takes them
 //!   machine       goes on where the log and the state on the disk end
 //!   slices        need the peers, which keep the replicas, and the machine's state, which says where they lie
 //!   disk          begins to write the log and the state, now that the machine has read them

@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mapping_shows_for_a_moment_what_a_read_found_that_got_no_copy_and_nothing_older() {
+    fn a_mapping_may_briefly_show_a_page_that_was_read_without_a_copy_but_nothing_older() {
         let history =
             |seen| vec![write(0, (1, 2), 1), read(1, (3, 4), 1), write(0, (5, 6), 2), read(1, (4, 7), 2), seen];
         assert_eq!(judge_window(history(mapped(read(1, (7, 8), 1))), &[]), Ok(0));

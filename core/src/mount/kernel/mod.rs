@@ -1,4 +1,4 @@
-//! # What the kernel may know
+//! # The kernel's caches
 //!
 //! With an answer the mount tells the kernel for how long it may give the same answer by itself: never longer than the
 //! lease, and only of objects that the mount has copies of. When a copy is asked back, the kernel has to forget first:

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_leader_is_told_with_what_became_of_the_one_before() {
+    fn a_new_leader_is_logged_with_the_reason_for_the_change() {
         let line = |before| NewLeader { node: NodeId(2), term: 7, before }.to_string();
         let of_node_1 = |reason| line(Some((NodeId(1), reason)));
         assert_eq!(line(None), "node 2 leads now, in term 7");

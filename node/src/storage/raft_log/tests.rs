@@ -111,7 +111,7 @@ fn compaction_keeps_its_place_and_frees_the_files() {
             log.compact_to(mark(index - 10, 3)).unwrap();
         }
     }
-    // 20,000 entries are over 2 MB; what is kept fits in a few small files.
+    // 20,000 entries are over 2 MB; the remaining entries fit in a few small files.
     assert!(log.bytes() < 6 * SMALL_FILE, "{} bytes are kept", log.bytes());
     drop(log);
     let (log, recovered) = open(dir.path());
@@ -254,7 +254,7 @@ fn a_torn_write_before_a_whole_one_costs_its_entries_and_what_follows_them() {
 
 /// A later vote or compaction shows that the damaged entry was synced.
 #[test]
-fn damage_to_what_was_acknowledged_is_told_where_no_entry_follows() {
+fn damage_to_the_last_acknowledged_entry_is_reported() {
     let vote = LogWrite { hard_state: Some(hard_state(2, 2)), ..LogWrite::default() };
     type Later<'a> = &'a dyn Fn(&RaftLog);
     let laters: [Later<'_>; 2] = [&|log| log.append(&vote, true).unwrap(), &|log| log.compact_to(mark(1, 1)).unwrap()];
