@@ -270,7 +270,7 @@ fn many_agains_at_once_are_heeded_once() {
     }
     assert_eq!(s.numbers(), [(1, 0)]);
     s.wait(60_000);
-    assert_eq!(s.numbers(), [(1, 0)], "a call that came meanwhile is sent");
+    assert_eq!(s.numbers(), [(1, 0)], "the later requests to send again are not forgotten");
     s.wait(60_000);
     assert_eq!(s.numbers(), []);
 }

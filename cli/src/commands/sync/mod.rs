@@ -128,7 +128,7 @@ impl SyncCommand {
         let root = self.local.canonicalize().map_err(Failure::io(format!("open {local}")))?;
         let about = fs::metadata(&root).map_err(Failure::io(format!("open {local}")))?;
         if !about.is_dir() {
-            return Err(Failure::Usage(format!("{local} is no folder")));
+            return Err(Failure::Usage(format!("{local} is not a folder")));
         }
         let mut connected = self.cluster.connect(&[&self.path])?;
         if self.is_share {
@@ -170,7 +170,7 @@ impl SyncCommand {
             found => found.map_err(cannot("open", path))?,
         };
         if found.kind != Kind::Directory {
-            return Err(Failure::Usage(format!("{path} is no folder")));
+            return Err(Failure::Usage(format!("{path} is not a folder")));
         }
         Ok(found.ino)
     }

@@ -12,8 +12,8 @@ pub(super) fn may_join(state: &dyn Store, speaks: Speaks) -> Result<(), Status> 
     let Some(version) = found.filter(|version| !speaks.knows(*version)) else { return Ok(()) };
     let Speaks { oldest, newest } = speaks;
     Err(Status::failed_precondition(format!(
-        "version {version} is in force in the cluster, and the node that is to join speaks {oldest} to {newest}: give it a baton \
-         that the other nodes have, too"
+        "version {version} is in force in the cluster, and the node that is to join speaks {oldest} to {newest}: install the same \
+         baton as on the other nodes"
     )))
 }
 

@@ -47,7 +47,7 @@ fn d4_numbers_are_added_and_sorted_while_one_waits() {
     let said: Value = serde_json::from_str(&place.sh("baton compute add --json 3 4")).unwrap();
     assert_eq!(said["result"], "7\n", "{said}");
     assert_eq!(place.sh("baton compute add 3 4 --then 'sed s/7/seven/'"), "seven\n");
-    place.fails("baton compute add 3 four", 2, "\"four\" is no number");
+    place.fails("baton compute add 3 four", 2, "\"four\" is not a number");
     place.fails("baton compute sort 3 four", 2, "numbers, or one file");
 }
 
