@@ -113,7 +113,16 @@ mod tests {
     #[test]
     fn polls_in_vain_become_rare_and_a_hit_brings_them_back() {
         let mut turns = Turns::default();
-        let mut polls = |came| (0..10_000).filter_map(|_| (!turns.skips()).then(|| turns.polled(came))).count();
+        let mut polls = |came| {
+            let mut polls = 0;
+            for _ in 0..10_000 {
+                if !turns.skips() {
+                    turns.polled(came);
+                    polls += 1;
+                }
+            }
+            polls
+        };
         assert!(polls(false) < 50);
         assert!(polls(true) > 9_700);
     }
