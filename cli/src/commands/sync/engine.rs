@@ -1,25 +1,30 @@
-//! Keeps the three states up to date, and carries out the steps that follow from them.
+//! Keeps the three states up to date, and runs the passes that follow from them.
+//!
+//! The states are never exact: reports come late, and a file that moves during a look is seen twice or not at all. So
+//! a file may be removed by mistake, because its twin on the other side seems gone. The twin is then found and copied
+//! back. Three rules make sure that it is still there:
+//!
+//! 1. The two files of a [`Pair`] had the same bytes, and only an unchanged file of a pair is removed or replaced.
+//! 2. A pass does not remove both ([`States::spare_twins`]).
+//! 3. All pairs of a removed file are forgotten before the next plan, even after a kill ([`Engine::forget_removed`]).
 
-use super::SyncCommand;
 use super::aside::Authors;
-use super::hands::{Done, Hands, Sides, trouble};
-use super::journal::Session;
-use super::location::{Outcome, errno};
-use super::plan::{Below, Pair, Planner, Side, States, Step, Thing, Way, is_below};
+use super::hands::{Done, Sides, trouble};
+use super::location::errno;
+use super::pass::{End, Pass};
+use super::plan::{Below, Pair, Planner, Side, States, Step, Thing, Way};
 use super::report::Report;
-use super::rules::{self, Rules};
-use crate::commands::files::many;
+use super::rules::Rules;
 use crate::failure::Failure;
 use crate::interrupt;
-use crate::poison::unpoisoned;
-use baton_core::meta::changes::{Event, What};
-use baton_core::types::{Errno, Kind};
-use baton_fs_mount::tree::{Why, is_part};
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::path::PathBuf;
-use std::sync::Mutex;
+use baton_core::types::Errno;
+use baton_fs_mount::tree::Why;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::io;
 use std::time::{Duration, Instant};
 
+/// The delay before a step is tried again that somebody's change overtook.
+const SOON: Duration = Duration::from_millis(200);
 /// The delay before a failed step is tried again.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// The maximum number of passes at a time. If steps are left after them, somebody changes things as fast as the passes
@@ -31,27 +36,28 @@ const TRIES: u32 = 5;
 /// content.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-pub(super) struct Engine {
-    pub(super) hands: Hands,
+pub(super) struct Engine<S> {
+    pub(super) sides: S,
     pub(super) states: States,
-    pub(super) rules: Rules,
-    pub(super) way: Way,
-    pub(super) excluded: Vec<String>,
+    pub(super) options: Options,
     pub(super) authors: Authors,
-    pub(super) report: Report,
+    pub(super) report: Box<dyn Report>,
     /// Steps that failed or were overtaken, by path: the time of the next attempt, and the number of attempts so far.
     put_off: HashMap<Below, (Instant, u32)>,
     look_again: Vec<(Instant, Below)>,
     /// Sides that were not listed completely yet. Without a complete list, a missing name does not mean a removal.
     unseen: HashSet<Side>,
-    /// The session that the journal knows of.
-    session: Option<Session>,
-    /// Whether a step failed. Such a step may have left something hidden, or its change may still happen.
-    broke_off: bool,
-    /// The path of the folder in the tree.
-    root: Vec<u8>,
+    /// Whether a change got no answer in time, and may still happen.
+    is_unanswered: bool,
+}
+
+pub(super) struct Options {
+    pub(super) rules: Rules,
+    pub(super) way: Way,
+    /// Whether steps are only reported.
+    pub(super) is_dry: bool,
     /// The ids of both folders, as in [`Thing::id`].
-    ids: (u64, u64),
+    pub(super) ids: (u64, u64),
 }
 
 /// The result of a look at a path.
@@ -62,42 +68,29 @@ enum Found {
     Folder(Thing),
 }
 
-impl Engine {
-    pub(super) fn new(
-        sync: &SyncCommand,
-        hands: Hands,
-        last: BTreeMap<Below, Pair>,
-        root: Vec<u8>,
-        ids: (u64, u64),
-    ) -> Result<Engine, Failure> {
-        let rules = Rules::read(&hands.here.root, &sync.exclude)?;
-        Ok(Engine {
-            hands,
+impl<S: Sides> Engine<S> {
+    pub(super) fn new(sides: S, last: BTreeMap<Below, Pair>, options: Options, report: Box<dyn Report>) -> Self {
+        Engine {
+            sides,
             states: States { last, ..States::default() },
-            rules,
-            way: sync.way(),
-            excluded: sync.exclude.clone(),
+            options,
             authors: Authors::default(),
-            report: Report::new(sync.json, sync.dry_run, sync.is_share),
+            report,
             put_off: HashMap::new(),
             look_again: Vec::new(),
             unseen: Side::BOTH.into(),
-            session: None,
-            broke_off: false,
-            root,
-            ids,
-        })
+            is_unanswered: false,
+        }
     }
 
-    /// Looks at everything on both sides, at the same time.
-    pub(super) fn look_at_both(&mut self) -> Result<(), Failure> {
-        let (here, there) = std::thread::scope(|scope| {
-            let here = scope.spawn(|| self.look(Side::Here, b"", true));
-            let there = self.look(Side::There, b"", true);
-            (here.join().unwrap_or(Err(Errno::EIO.into())), there)
-        });
-        self.looked(Side::Here, b"", here)?;
-        self.looked(Side::There, b"", there)
+    /// Cleans up after an earlier run, and looks at everything on both sides.
+    pub(super) fn start(&mut self) -> Result<(), Failure> {
+        self.settle()?;
+        let (sides, rules) = (&self.sides, &self.options.rules);
+        for (side, found) in sides.at_once(&Side::BOTH, |side| (side, sides.on(side).walk(b"", rules))) {
+            self.looked(side, b"", found.map(Found::All))?;
+        }
+        Ok(())
     }
 
     /// Looks at everything on one side.
@@ -105,20 +98,20 @@ impl Engine {
         self.look_at(side, b"", true)
     }
 
-    fn look_at(&mut self, side: Side, path: &[u8], deep: bool) -> Result<(), Failure> {
+    pub(super) fn look_at(&mut self, side: Side, path: &[u8], deep: bool) -> Result<(), Failure> {
         let found = self.look(side, path, deep);
         self.looked(side, path, found)
     }
 
     /// Looks at a path and everything below it. The content of a known subfolder is skipped, unless `deep` is set.
     fn look(&self, side: Side, path: &[u8], deep: bool) -> Result<Found, Why> {
-        let location = self.hands.on(side);
+        let location = self.sides.on(side);
         let now = location.look(path)?;
         let before = self.states.on(side).get(path);
         let is_known = now.as_ref().zip(before).is_some_and(|(now, before)| now.is_folder() && now.id == before.id);
         match now {
             Some(now) if is_known && !deep && !path.is_empty() => Ok(Found::Folder(now)),
-            _ => location.walk(path, &self.rules).map(Found::All),
+            _ => location.walk(path, &self.options.rules).map(Found::All),
         }
     }
 
@@ -132,128 +125,90 @@ impl Engine {
             }
             Ok(Found::Folder(now)) => _ = self.states.on_mut(side).insert(path.to_vec(), now),
             Err(why) if path.is_empty() && !is_passing(&why) => {
-                return Err(Failure::Failed(trouble(self.name_of(side).as_bytes(), &why)));
+                return Err(Failure::Failed(trouble(self.sides.name_of(side).as_bytes(), &why)));
             }
             // The path keeps its last state until a look succeeds, so nothing counts as removed.
             Err(why) => {
                 self.report.trouble(&trouble(path, &why));
-                self.look_again.push((Instant::now() + AGAIN_AFTER, path.to_vec()));
+                self.look_after(AGAIN_AFTER, path);
             }
         }
         Ok(())
     }
 
-    fn name_of(&self, side: Side) -> String {
-        match side {
-            Side::Here => self.hands.here.root.display().to_string(),
-            Side::There => String::from_utf8_lossy(&self.root).into_owned(),
-        }
-    }
-
-    pub(super) fn happened_here(&mut self, paths: &HashSet<PathBuf>) -> Result<(), Failure> {
-        for path in paths {
-            let Some(path) = self.hands.here.below(path) else { continue };
-            if path.is_empty() || is_part(&path) {
-                continue;
-            }
-            if path == rules::FILE.as_bytes() {
-                self.rules = Rules::read(&self.hands.here.root, &self.excluded)?;
-                self.look_at_all(Side::Here)?;
-                self.look_at_all(Side::There)?;
-            }
-            let was_folder = self.states.here.get(&path).map(|thing| thing.id);
-            self.look_at(Side::Here, &path, false)?;
-            if let Some(now) = self.states.here.get(&path)
-                && now.is_folder()
-                && was_folder != Some(now.id)
-            {
-                self.look_again.push((Instant::now() + LOOK_AGAIN, path));
-            }
+    /// Looks at a local path at which the kernel reported a change.
+    pub(super) fn changed_here(&mut self, path: &[u8]) -> Result<(), Failure> {
+        // A known folder may have been moved away and back, with changes in between.
+        self.look_at(Side::Here, path, true)?;
+        if self.states.here.get(path).is_some_and(Thing::is_folder) {
+            self.look_after(LOOK_AGAIN, path);
         }
         Ok(())
     }
 
-    pub(super) fn happened_there(&mut self, event: &Event, by: &str) -> Result<(), Failure> {
-        let root = self.root.strip_suffix(b"/").unwrap_or(&self.root).to_vec();
-        let mut paths: Vec<Below> = Vec::new();
-        for path in event.path.iter().chain(&event.to) {
-            if let Some(below) = path.strip_prefix(&root[..]).and_then(|rest| rest.strip_prefix(b"/")) {
-                paths.push(below.to_vec());
-            }
-        }
-        if event.has_more_names || event.path.is_none() {
-            let same = self.states.there.iter().filter(|(_, thing)| thing.id == event.ino.0);
-            paths.extend(same.map(|(path, _)| path.clone()));
-        }
-        let moves = matches!(event.what, What::Renamed | What::Exchanged);
-        if moves && event.kind == Kind::Directory {
-            self.hands.there.forget_folders();
-        }
-        for path in paths.iter().filter(|path| !path.is_empty() && !is_part(path)) {
-            self.authors.note(path, by);
-            self.look_at(Side::There, path, moves)?;
-        }
-        Ok(())
+    fn look_after(&mut self, delay: Duration, path: &[u8]) {
+        self.look_again.push((self.sides.now() + delay, path.to_vec()));
     }
 
-    /// Cleans up after steps that broke off, in this run or in one that was killed. Returns whether none of their
-    /// changes can still happen.
-    pub(super) fn settle(&mut self) -> bool {
-        if let Err(why) = self.hands.there.wait_for_changes() {
-            self.report.trouble(&trouble(self.name_of(Side::There).as_bytes(), &why));
-            return false;
-        }
-        for hidden in self.hands.journal.hidden() {
-            if let Err(why) = self.hands.settle(&hidden, &mut self.states) {
-                self.report.trouble(&trouble(&hidden.at, &why));
-            }
-        }
-        self.broke_off = false;
-        true
+    /// Whether the time has come for another look, or for a step that was put off.
+    pub(super) fn is_due(&self) -> bool {
+        let (looks, steps) = (self.look_again.iter().map(|look| look.0), self.put_off.values().map(|step| step.0));
+        looks.chain(steps).min().is_some_and(|when| when <= self.sides.now())
     }
 
-    /// Keeps data that programs wrote to files after these were replaced or removed. Returns whether there was any.
-    pub(super) fn keep_late(&mut self, all: bool) -> Result<bool, Failure> {
-        let (here, there) = (self.hands.here.keep_late(all), self.hands.there.keep_late(all));
-        let mut is_any = false;
-        for (side, kept) in [(Side::Here, here), (Side::There, there)] {
-            let kept = kept.unwrap_or_else(|why| {
-                self.report.trouble(&trouble(b"data that was written late", &why));
-                Vec::new()
-            });
-            for (name, beside) in &kept {
-                self.report.late(name, beside);
-                self.look_at(side, beside, true)?;
-                is_any = true;
-            }
+    /// Cleans up after the last pass, and takes the looks that are due. Returns whether the next pass can be planned.
+    fn settle(&mut self) -> Result<bool, Failure> {
+        if self.is_unanswered
+            && let Err(why) = self.sides.wait_for_changes()
+            && is_passing(&why)
+        {
+            self.report.trouble(&trouble(self.sides.name_of(Side::There).as_bytes(), &why));
+            return Ok(false);
         }
-        Ok(is_any)
+        self.is_unanswered = false;
+        if !self.options.is_dry {
+            for hidden in self.sides.journal().hidden() {
+                if let Err(why) = self.sides.names(hidden.on).settle(&hidden) {
+                    self.report.trouble(&trouble(&hidden.at, &why));
+                    self.look_after(AGAIN_AFTER, &hidden.name);
+                }
+            }
+            self.forget_removed().map_err(not_recorded)?;
+        }
+        let now = self.sides.now();
+        let due = self.look_again.extract_if(.., |(when, _)| *when <= now).map(|(_, path)| path);
+        for path in due.collect::<BTreeSet<Below>>() {
+            self.look_at(Side::Here, &path, true)?;
+            self.look_at(Side::There, &path, true)?;
+        }
+        Ok(self.unseen.is_empty())
     }
 
-    /// Looks again at the paths that are due for another look. Returns whether there may be something to do.
-    pub(super) fn look_again(&mut self) -> Result<bool, Failure> {
-        let late = self.keep_late(false)?;
-        let now = Instant::now();
-        let is_due = self.look_again.iter().any(|(when, _)| *when <= now);
-        if is_due && self.broke_off && !self.settle() {
-            self.look_again.iter_mut().for_each(|(when, _)| *when = (*when).max(now + AGAIN_AFTER));
-            return Ok(late);
+    /// Forgets the files that steps have removed or replaced, under all their names. Otherwise such a step would pass
+    /// for somebody's change, and be repeated on the other side, which may have the only copy.
+    fn forget_removed(&mut self) -> io::Result<()> {
+        let doomed = self.sides.journal().doomed();
+        if doomed.is_empty() {
+            return Ok(());
         }
-        let due: Vec<Below> = self.look_again.extract_if(.., |(when, _)| *when <= now).map(|(_, path)| path).collect();
-        for path in &due {
-            self.look_at(Side::Here, path, true)?;
-            self.look_at(Side::There, path, true)?;
+        for (side, path, id) in self.states.names_of(&doomed) {
+            // The file is still there if the step did nothing, or if this is another hard link.
+            if !matches!(self.sides.on(side).look(&path), Ok(Some(now)) if now.id == id) {
+                self.states.last.remove(&path);
+                self.states.found(side, &path, BTreeMap::new());
+                self.sides.journal().note(&path, None)?;
+                self.look_after(Duration::ZERO, &path);
+            }
         }
-        let tries = self.put_off.values().any(|(when, _)| *when <= now);
-        Ok(late || tries || !due.is_empty())
+        self.sides.journal().forgot_doomed()
     }
 
     /// Returns whether both folders can be worked on. Fails if one of them is gone or was replaced by another one: all
     /// its files would look removed, and would be removed on the other side too.
     fn folders_are_there(&mut self) -> Result<bool, Failure> {
-        for (side, id) in [(Side::Here, self.ids.0), (Side::There, self.ids.1)] {
-            let name = self.name_of(side);
-            match self.hands.on(side).look(b"") {
+        for (side, id) in [(Side::Here, self.options.ids.0), (Side::There, self.options.ids.1)] {
+            let name = self.sides.name_of(side);
+            match self.sides.on(side).look(b"") {
                 Ok(Some(now)) if now.id == id => {}
                 Ok(_) => {
                     let why = format!("{name} was removed or renamed: nothing more is kept in step");
@@ -261,7 +216,7 @@ impl Engine {
                 }
                 Err(why) if is_passing(&why) => {
                     self.report.trouble(&trouble(name.as_bytes(), &why));
-                    self.look_again.push((Instant::now() + AGAIN_AFTER, Below::new()));
+                    self.look_after(AGAIN_AFTER, b"");
                     return Ok(false);
                 }
                 Err(why) => return Err(Failure::Failed(trouble(name.as_bytes(), &why))),
@@ -272,7 +227,7 @@ impl Engine {
 
     /// Carries out the steps that follow from the states. Returns whether none of them is put off.
     pub(super) fn work(&mut self) -> Result<bool, Failure> {
-        if !self.folders_are_there()? || !self.unseen.is_empty() {
+        if !self.settle()? || !self.folders_are_there()? {
             return Ok(false);
         }
         for _ in 0..PASSES {
@@ -280,10 +235,10 @@ impl Engine {
             if steps.is_empty() || interrupt::came() {
                 break;
             }
-            if self.report.is_dry() {
+            if self.options.is_dry {
                 self.pretend(steps);
-            } else {
-                self.carry_out(steps)?;
+            } else if !self.pass(&self.states.spare_twins(steps))? {
+                return Ok(false);
             }
         }
         Ok(self.put_off.is_empty())
@@ -294,14 +249,14 @@ impl Engine {
             self.put_off.clear();
             return Vec::new();
         }
-        let now = Instant::now();
-        let mut steps = self.states.renames(self.way);
+        let now = self.sides.now();
+        let mut steps = self.states.renames(self.options.way);
         self.leave_put_off(&mut steps, now);
         if steps.is_empty() {
-            let (states, hands, authors) = (&self.states, &self.hands, &self.authors);
-            let mut is_same = |path: &[u8]| hands.there.is_same(&hands.here, path).unwrap_or(false);
+            let (states, sides, authors) = (&self.states, &self.sides, &self.authors);
+            let mut is_same = |path: &[u8]| sides.is_same(path, &states.here[path], &states.there[path]);
             let aside = |path: &[u8], side: Side, thing: &Thing| authors.name_beside(states, path, side, thing);
-            steps = Planner { states, way: self.way, is_same: &mut is_same, aside: &aside }.steps();
+            steps = Planner { states, way: self.options.way, is_same: &mut is_same, aside: &aside }.steps();
             // If a step is no longer planned, somebody else settled the matter.
             let wanted: HashSet<&Below> = steps.iter().map(Step::path).collect();
             self.put_off.retain(|path, _| wanted.contains(path));
@@ -333,141 +288,50 @@ impl Engine {
         }
     }
 
-    /// Carries out the steps: folders and renames one by one, because they need their order, and files many at a time.
-    fn carry_out(&mut self, steps: Vec<Step>) -> Result<(), Failure> {
-        let session = self.hands.there.session();
-        if let Some(session) = session.filter(|_| session != self.session) {
-            self.hands.journal.speaks(session).map_err(Failure::io("record the state of both folders"))?;
-            self.session = Some(session);
+    /// Runs one pass. Returns whether the next one can be planned.
+    fn pass(&mut self, steps: &[Step]) -> Result<bool, Failure> {
+        let may_grow = &|step: &Step| self.put_off.get(step.path()).is_some_and(|(_, tries)| *tries >= TRIES);
+        let pass = Pass { sides: &self.sides, states: &mut self.states, report: &*self.report, may_grow };
+        let ends = pass.run(steps).map_err(not_recorded)?;
+        ends.iter().for_each(|(step, end)| self.schedule(step, end));
+        if !self.settle()? {
+            return Ok(false);
         }
-        let (agreed, steps): (Vec<Step>, Vec<Step>) = steps.into_iter().partition(|step| step.on().is_none());
-        for step in &agreed {
-            self.ended(step, Ok(Ok(Done::So)))?;
-        }
-        if !agreed.is_empty() {
-            for path in self.states.forget_moved(&agreed) {
-                self.hands.journal.note(&path, None).map_err(Failure::io("record the state of both folders"))?;
+        for (step, _) in ends.iter().filter(|(_, end)| matches!(end, End::Overtaken)) {
+            if let Some(path) = self.states.stays(step) {
+                self.sides.journal().note(path, None).map_err(not_recorded)?;
             }
         }
-        let in_order = steps.iter().any(|step| matches!(step, Step::Rename { .. } | Step::Aside { .. }));
-        let is_removal = |step: &Step| matches!(step, Step::Remove { .. });
-        for group in steps.chunk_by(|one, next| is_removal(one) == is_removal(next)) {
-            let is_folder = |step: &&Step| {
-                let thing = |side: Side| self.states.on(side).get(step.path());
-                match step {
-                    Step::Remove { on, .. } => thing(*on).is_some_and(|thing| thing.is_folder()),
-                    Step::Copy { on, .. } => thing(on.other()).is_some_and(|thing| thing.is_folder()),
-                    _ => false,
-                }
-            };
-            let (folders, others): (Vec<&Step>, Vec<&Step>) = group.iter().partition(is_folder);
-            if in_order {
-                self.one_by_one(group.iter().collect())?;
-            } else if group.first().is_some_and(is_removal) {
-                self.many(others)?;
-                self.one_by_one(folders)?;
-            } else {
-                self.one_by_one(folders)?;
-                self.many(others)?;
-            }
-        }
-        Ok(())
+        self.folders_are_there()
     }
 
-    fn one_by_one(&mut self, steps: Vec<&Step>) -> Result<(), Failure> {
-        for step in steps {
-            if interrupt::came() {
-                return Ok(());
-            }
-            let outcome = self.hands.carry_out(step, &self.states, self.may_grow(step));
-            self.ended(step, outcome)?;
+    /// Schedules the looks that a step calls for, and its next attempt.
+    fn schedule(&mut self, step: &Step, end: &End) {
+        let tries = self.put_off.remove(step.path()).map_or(0, |(_, tries)| tries);
+        // Changes from just before a rename are reported under the old name. In a local folder, so are changes of the
+        // next moment. So the new name is looked at now, and again a little later.
+        if let Some(to) = step.to() {
+            self.look_after(Duration::ZERO, to);
+            self.look_after(LOOK_AGAIN, to);
         }
-        self.hands.journal.flush().map_err(Failure::io("record the state of both folders"))
-    }
-
-    fn many(&mut self, steps: Vec<&Step>) -> Result<(), Failure> {
-        /// The maximum number of steps between two flushes of the journal.
-        const AT_ONCE: usize = 1_024;
-        for steps in steps.chunks(AT_ONCE) {
-            let ended = Mutex::new(Vec::new());
-            let work = |step: &Step| {
-                let outcome = self.hands.carry_out(step, &self.states, self.may_grow(step));
-                unpoisoned(ended.lock()).push((step.clone(), outcome));
-                Ok(())
-            };
-            let interrupted = many::each(steps.to_vec(), work).is_err();
-            for (step, outcome) in unpoisoned(ended.into_inner()) {
-                self.ended(&step, outcome)?;
+        let delay = match end {
+            End::Done => return,
+            End::Overtaken => SOON,
+            // Somebody moved or replaced a folder on the way.
+            End::Failed(why) if tries < TRIES && matches!(errno(why), Some(Errno::ENOENT | Errno::ENOTDIR)) => SOON,
+            End::Failed(why) => {
+                self.report.trouble(&trouble(step.path(), why));
+                self.is_unanswered |= is_passing(why);
+                AGAIN_AFTER
             }
-            self.hands.journal.flush().map_err(Failure::io("record the state of both folders"))?;
-            if interrupted {
-                return Ok(());
-            }
-        }
-        Ok(())
+        };
+        self.look_after(Duration::ZERO, step.path());
+        self.put_off.insert(step.path().clone(), (self.sides.now() + delay, tries + 1));
     }
+}
 
-    fn may_grow(&self, step: &Step) -> bool {
-        self.put_off.get(step.path()).is_some_and(|(_, tries)| *tries >= TRIES)
-    }
-
-    fn ended(&mut self, step: &Step, outcome: Outcome<Done>) -> Result<(), Failure> {
-        match outcome {
-            Ok(Ok(done)) => {
-                self.put_off.remove(step.path());
-                self.report.did(step, &self.states);
-                if let Step::Rename { from, .. } = step {
-                    self.forget_unsettled(from)?;
-                }
-                for path in self.states.follow(step, done) {
-                    let pair = self.states.last.get(&path);
-                    self.hands.journal.note(&path, pair).map_err(Failure::io("record the state of both folders"))?;
-                }
-                // Changes from just before the rename are reported under the old name. In a local folder, so are
-                // changes of the next moment. So the new name is looked at now, and again a little later.
-                if let Step::Rename { on, to, .. } | Step::Aside { on, to, .. } = step {
-                    self.look_at(*on, to, true)?;
-                    self.look_again.push((Instant::now() + LOOK_AGAIN, to.clone()));
-                }
-            }
-            Ok(Err(_overtaken)) => {
-                const SOON: Duration = Duration::from_millis(200);
-                self.put_off(step.path(), SOON);
-                for path in std::iter::once(step.path()).chain(step.to()) {
-                    self.look_at(Side::Here, path, true)?;
-                    self.look_at(Side::There, path, true)?;
-                }
-                if let Some(path) = self.states.stays(step) {
-                    self.hands.journal.note(path, None).map_err(Failure::io("record the state of both folders"))?;
-                }
-            }
-            Err(why) => {
-                self.report.trouble(&trouble(step.path(), &why));
-                self.put_off(step.path(), AGAIN_AFTER);
-                self.broke_off = true;
-                // The step may have happened nevertheless, or a part of it.
-                for path in std::iter::once(step.path()).chain(step.to()) {
-                    self.look_again.push((Instant::now() + AGAIN_AFTER, path.clone()));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Forgets the last state of those paths in a folder at which a step broke off. The step may have happened, and would
-    /// look like somebody's change under the folder's new name.
-    fn forget_unsettled(&mut self, folder: &[u8]) -> Result<(), Failure> {
-        for hidden in self.hands.journal.hidden().iter().filter(|hidden| is_below(&hidden.name, folder)) {
-            self.states.last.remove(&hidden.name);
-            self.hands.journal.note(&hidden.name, None).map_err(Failure::io("record the state of both folders"))?;
-        }
-        Ok(())
-    }
-
-    fn put_off(&mut self, path: &[u8], by: Duration) {
-        let (when, tries) = self.put_off.entry(path.to_vec()).or_insert((Instant::now(), 0));
-        (*when, *tries) = (Instant::now() + by, *tries + 1);
-    }
+fn not_recorded(error: io::Error) -> Failure {
+    Failure::io("record the state of both folders")(error)
 }
 
 /// Whether the error is a timeout of the cluster, which may answer again. A change that was not answered in time may

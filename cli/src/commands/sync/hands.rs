@@ -2,12 +2,16 @@
 
 use super::here::Here;
 use super::journal::Journal;
-use super::location::{Hidden, Location, Memory, Names, Outcome, Overtaken, errno, staged};
+use super::location::{Location, Names, Outcome, Overtaken, errno, staged};
 use super::plan::{Below, Body, Pair, Side, States, Step, Thing};
 use super::there::There;
+use crate::commands::files::many;
+use crate::poison::unpoisoned;
 use baton_core::types::Errno;
 use baton_fs_mount::tree::Why;
-use std::collections::HashSet;
+use std::io;
+use std::sync::Mutex;
+use std::time::Instant;
 
 pub(super) struct Hands {
     pub(super) here: Here,
@@ -39,8 +43,45 @@ impl Sides for Hands {
         }
     }
 
-    fn memory(&self) -> &dyn Memory {
+    fn name_of(&self, side: Side) -> String {
+        match side {
+            Side::Here => self.here.root.display().to_string(),
+            Side::There => String::from_utf8_lossy(&self.there.path()).into_owned(),
+        }
+    }
+
+    fn journal(&self) -> &Journal {
         &self.journal
+    }
+
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn at_once<T: Copy + Send, R: Send>(&self, things: &[T], work: impl Fn(T) -> R + Sync) -> Vec<R> {
+        if let [only] = things {
+            return vec![work(*only)];
+        }
+        let results = Mutex::new(Vec::new());
+        let _interrupted = many::each(things.to_vec(), |thing| {
+            let result = work(thing);
+            unpoisoned(results.lock()).push(result);
+            Ok(())
+        });
+        unpoisoned(results.into_inner())
+    }
+
+    fn record_session(&self) -> io::Result<()> {
+        self.there.session().map_or(Ok(()), |session| self.journal.speaks(session))
+    }
+
+    fn wait_for_changes(&self) -> Result<(), Why> {
+        self.there.wait_for_changes()
+    }
+
+    fn is_same(&self, path: &[u8], here: &Thing, there: &Thing) -> bool {
+        let file = self.here.open(path, here).ok().flatten();
+        file.is_some_and(|file| self.there.is_same(there, file).unwrap_or(false))
     }
 
     fn bring(&self, on: Side, path: &[u8], thing: &Thing, (is_new, may_grow): (bool, bool)) -> Outcome<Brought> {
@@ -59,26 +100,27 @@ impl Sides for Hands {
 }
 
 /// Both sides, and the way between them.
-pub(super) trait Sides {
+pub(super) trait Sides: Sync {
     fn on(&self, side: Side) -> &dyn Location;
 
-    fn memory(&self) -> &dyn Memory;
+    fn name_of(&self, side: Side) -> String;
+    fn journal(&self) -> &Journal;
+    fn now(&self) -> Instant;
+    /// Works on all things at the same time, and returns the results in any order. After Ctrl-C, some are missing.
+    fn at_once<T: Copy + Send, R: Send>(&self, things: &[T], work: impl Fn(T) -> R + Sync) -> Vec<R>;
+    /// Records the session with the cluster, so that the next run can end it.
+    fn record_session(&self) -> io::Result<()>;
+    /// Waits until no earlier change can still happen.
+    fn wait_for_changes(&self) -> Result<(), Why>;
+    /// Whether these two files, which were seen at `path`, are known to have the same bytes.
+    fn is_same(&self, path: &[u8], here: &Thing, there: &Thing) -> bool;
 
     /// Brings a file to the side `on`. `how` says whether the name is free there, and whether the file is copied as it
     /// is even if it changes meanwhile.
     fn bring(&self, on: Side, path: &[u8], thing: &Thing, how: (bool, bool)) -> Outcome<Brought>;
 
     fn names(&self, on: Side) -> Names<'_> {
-        Names { on, location: self.on(on), memory: self.memory() }
-    }
-
-    /// Cleans up after a step that broke off. No step may be under way.
-    fn settle(&self, hidden: &Hidden, states: &mut States) -> Result<(), Why> {
-        if self.on(hidden.on).look(&hidden.name)?.map(|now| now.id) != hidden.known.last().map(|old| old.id) {
-            self.memory().forgets(&hidden.name)?;
-            states.last.remove(&hidden.name);
-        }
-        self.names(hidden.on).settle(hidden)
+        Names { on, location: self.on(on), journal: self.journal() }
     }
 
     /// Carries out a step. With `may_grow`, a file that is written to all the time is copied as it is.
@@ -177,21 +219,6 @@ impl States {
             }
             Step::Copy { path, .. } | Step::Mode { path, .. } | Step::Agree { path } => self.agree(path),
         }
-    }
-
-    /// Forgets the old names of objects that the steps `agreed` found in step under another name, and returns these
-    /// names. If such an object comes back to its old name, that is a change.
-    pub(super) fn forget_moved(&mut self, agreed: &[Step]) -> Vec<Below> {
-        let mut moved = Vec::new();
-        for side in Side::BOTH {
-            let agreed = agreed.iter().filter_map(|step| self.last.get(step.path()));
-            let ids: HashSet<u64> = agreed.map(|pair| pair.on(side).id).collect();
-            let has = |path: &Below, id: u64| self.on(side).get(path).is_some_and(|now| now.id == id);
-            let known = self.last.iter().map(|(path, pair)| (path, pair.on(side).id));
-            moved.extend(known.filter(|(path, id)| ids.contains(id) && !has(path, *id)).map(|(path, _)| path.clone()));
-        }
-        moved.iter().for_each(|path| _ = self.last.remove(path));
-        moved
     }
 
     /// Lets a folder stay on both sides if it could not be removed because of content that is never kept in step.

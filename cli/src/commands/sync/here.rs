@@ -42,6 +42,12 @@ impl Here {
         path.strip_prefix(&self.root).ok().map(|below| below.as_os_str().as_bytes().to_vec())
     }
 
+    /// Opens a file, unless its name leads to another one by now.
+    pub(super) fn open(&self, path: &[u8], thing: &Thing) -> io::Result<Option<File>> {
+        let Some(file) = gone_is_none(File::open(self.at(path)))? else { return Ok(None) };
+        Ok((identity(&file.metadata()?) == thing.id).then_some(file))
+    }
+
     /// Gives new names to files that programs wrote to after the files were replaced or removed. With `all`, files that
     /// may still be written to are included. Returns the old names, each with the new one.
     pub(super) fn keep_late(&self, all: bool) -> Result<Vec<(Below, Below)>, Why> {
@@ -97,7 +103,7 @@ impl Here {
 
     fn walk_into(&self, path: &[u8], rules: &Rules, found: &mut BTreeMap<Below, Thing>) -> io::Result<()> {
         let entries = match fs::read_dir(self.at(path)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if is_gone(&error) => return Ok(()),
             // The system's error does not name the folder.
             Err(error) => {
                 let why = format!("{}: {error}", String::from_utf8_lossy(path));
@@ -137,11 +143,15 @@ fn remove_forgotten(about: &Metadata, path: &Path) {
     }
 }
 
+fn is_gone(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
 /// Turns the error for a missing file into `None`: a file that is removed during a look counts as missing.
 fn gone_is_none<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Ok(found) => Ok(Some(found)),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+        Err(error) if is_gone(&error) => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -9,19 +9,19 @@
 //! The file also says what a run had begun: the things that it hid ([`Hidden`]), and its session with the cluster. If
 //! the run was killed, the next one settles those things and ends the session.
 
-use super::location::{Hidden, Memory};
+use super::location::Hidden;
 use super::plan::{Below, Pair, Side};
 use crate::failure::Failure;
 use crate::poison::unpoisoned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
 /// The version of the file's format, which increases when an older program could misunderstand a newer file.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 /// The two folders that a journal belongs to. If one of them was replaced by another folder of the same name, the
 /// journal says nothing about the new one.
@@ -43,46 +43,74 @@ enum Record {
     Speaks(Session),
     Hides(Hidden),
     HidesNoMore(Side, Below),
+    /// No pair names a file any more that an earlier step removed.
+    ForgotDoomed,
 }
 
 /// The content of a journal: everything that is known of earlier runs.
 #[derive(Default)]
 pub(super) struct Past {
     pub(super) last: BTreeMap<Below, Pair>,
-    pub(super) session: Option<Session>,
-    hidden: BTreeMap<(Side, Below), Hidden>,
+    pub(super) begun: Begun,
     records: usize,
     /// The length of the file up to the first damaged record, in bytes.
-    len: u64,
+    pub(super) len: u64,
+}
+
+/// The work that a run has begun, and that the next one finishes after a kill.
+#[derive(Clone, Default)]
+pub(super) struct Begun {
+    pub(super) session: Option<Session>,
+    hidden: BTreeMap<(Side, Below), Hidden>,
+    doomed: HashSet<(Side, u64)>,
+}
+
+impl Begun {
+    fn take_in(&mut self, record: Record) {
+        match record {
+            Record::InStep(..) => {}
+            Record::Speaks(session) => self.session = Some(session),
+            Record::Hides(hidden) => {
+                self.doomed.extend(hidden.known.last().map(|old| (hidden.on, old.id)));
+                self.hidden.insert((hidden.on, hidden.at.clone()), hidden);
+            }
+            Record::HidesNoMore(on, at) => _ = self.hidden.remove(&(on, at)),
+            Record::ForgotDoomed => self.doomed.clear(),
+        }
+    }
 }
 
 impl Past {
-    fn take_in(&mut self, record: Record) {
-        match record {
-            Record::InStep(path, Some(pair)) => _ = self.last.insert(path, pair),
-            Record::InStep(path, None) => _ = self.last.remove(&path),
-            Record::Speaks(session) => self.session = Some(session),
-            Record::Hides(hidden) => _ = self.hidden.insert((hidden.on, hidden.at.clone()), hidden),
-            Record::HidesNoMore(on, at) => _ = self.hidden.remove(&(on, at)),
+    /// Reads records up to the first damaged one.
+    pub(super) fn of(records: &[u8]) -> Past {
+        let (mut past, mut rest) = (Past::default(), records);
+        while let Some(Ok(record)) = next(&mut rest).map(postcard::from_bytes) {
+            match record {
+                Record::InStep(path, Some(pair)) => _ = past.last.insert(path, pair),
+                Record::InStep(path, None) => _ = past.last.remove(&path),
+                record => past.begun.take_in(record),
+            }
+            past.records += 1;
+            past.len = (records.len() - rest.len()) as u64;
         }
-        self.records += 1;
+        past
     }
 
     /// Whether a run can append to this file. Otherwise the file is written anew.
     fn is_worth_keeping(&self) -> bool {
-        self.len > 0 && self.records <= 2 * self.last.len()
+        self.len > 0 && (self.records <= 2 * self.last.len() || !self.begun.doomed.is_empty())
     }
 }
 
 pub(super) struct Journal {
     writing: Mutex<Writing>,
     /// The lock that a run holds until it ends. Two runs at a time would undo each other's work.
-    _lock: File,
+    _lock: Option<File>,
 }
 
 struct Writing {
-    file: BufWriter<File>,
-    hidden: BTreeMap<(Side, Below), Hidden>,
+    file: Box<dyn Write + Send>,
+    begun: Begun,
 }
 
 impl Journal {
@@ -109,54 +137,65 @@ impl Journal {
         } else {
             anew(path, whose, &past).map_err(cannot)?
         };
-        let writing = Mutex::new(Writing { file, hidden: past.hidden.clone() });
-        Ok((Journal { writing, _lock: lock }, past))
+        Ok((Journal { _lock: Some(lock), ..Journal::after(&past, file) }, past))
+    }
+
+    /// Returns a journal that continues `past` in a file.
+    pub(super) fn after(past: &Past, file: impl Write + Send + 'static) -> Journal {
+        Journal { writing: Mutex::new(Writing { file: Box::new(file), begun: past.begun.clone() }), _lock: None }
     }
 
     fn writing(&self) -> MutexGuard<'_, Writing> {
         unpoisoned(self.writing.lock())
     }
 
-    /// Records that both sides have this pair under a name from now on, or nothing.
-    pub(super) fn note(&self, path: &[u8], pair: Option<&Pair>) -> io::Result<()> {
-        record(&mut self.writing().file, &Record::InStep(path.to_vec(), pair.cloned()))
-    }
-
-    /// Records the session with the cluster. Has to be called before the session's first change.
-    pub(super) fn speaks(&self, session: Session) -> io::Result<()> {
-        record(&mut self.writing().file, &Record::Speaks(session))?;
-        self.flush()
+    fn append(&self, one: Record) -> io::Result<()> {
+        let mut writing = self.writing();
+        record(&mut writing.file, &one)?;
+        writing.begun.take_in(one);
+        Ok(())
     }
 
     pub(super) fn flush(&self) -> io::Result<()> {
         self.writing().file.flush()
     }
 
+    /// Records that both sides have this pair under a name from now on, or nothing.
+    pub(super) fn note(&self, path: &[u8], pair: Option<&Pair>) -> io::Result<()> {
+        self.append(Record::InStep(path.to_vec(), pair.cloned()))
+    }
+
+    /// Records the session with the cluster. Has to be called before the session's first change.
+    pub(super) fn speaks(&self, session: Session) -> io::Result<()> {
+        if self.writing().begun.session != Some(session) {
+            self.append(Record::Speaks(session))?;
+        }
+        self.flush()
+    }
+
+    /// Records that a thing is about to be hidden. The next run knows of it even if this process is killed.
+    pub(super) fn hides(&self, hidden: &Hidden) -> io::Result<()> {
+        self.append(Record::Hides(hidden.clone()))?;
+        self.flush()
+    }
+
+    pub(super) fn hides_no_more(&self, hidden: &Hidden) -> io::Result<()> {
+        self.append(Record::HidesNoMore(hidden.on, hidden.at.clone()))
+    }
+
     /// Returns the things that may be hidden. Unless a step is under way, they are to be settled.
     pub(super) fn hidden(&self) -> Vec<Hidden> {
-        self.writing().hidden.values().cloned().collect()
-    }
-}
-
-impl Memory for Journal {
-    fn forgets(&self, path: &[u8]) -> io::Result<()> {
-        self.note(path, None)
+        self.writing().begun.hidden.values().cloned().collect()
     }
 
-    fn hides(&self, hidden: &Hidden) -> io::Result<()> {
-        let mut writing = self.writing();
-        writing.hidden.insert((hidden.on, hidden.at.clone()), hidden.clone());
-        record(&mut writing.file, &Record::Hides(hidden.clone()))?;
-        // The kernel has the record before anything is hidden, so the next run knows of it even if this process is
-        // killed.
-        writing.file.flush()
+    /// Returns the ids of the things that steps have tried to remove or replace since [`Journal::forgot_doomed`].
+    pub(super) fn doomed(&self) -> HashSet<(Side, u64)> {
+        self.writing().begun.doomed.clone()
     }
 
-    fn hides_no_more(&self, hidden: &Hidden) -> io::Result<()> {
-        let mut writing = self.writing();
-        let at = (hidden.on, hidden.at.clone());
-        writing.hidden.remove(&at);
-        record(&mut writing.file, &Record::HidesNoMore(at.0, at.1))
+    pub(super) fn forgot_doomed(&self) -> io::Result<()> {
+        self.append(Record::ForgotDoomed)?;
+        self.flush()
     }
 }
 
@@ -165,8 +204,8 @@ fn anew(path: &Path, whose: &Whose, past: &Past) -> io::Result<BufWriter<File>> 
     let fresh = path.with_extension("new");
     let mut file = BufWriter::new(File::create(&fresh)?);
     record(&mut file, &(FORMAT, whose))?;
-    let speaks = past.session.map(Record::Speaks);
-    let hides = past.hidden.values().cloned().map(Record::Hides);
+    let speaks = past.begun.session.map(Record::Speaks);
+    let hides = past.begun.hidden.values().cloned().map(Record::Hides);
     let in_step = past.last.iter().map(|(path, pair)| Record::InStep(path.clone(), Some(pair.clone())));
     speaks.into_iter().chain(hides).chain(in_step).try_for_each(|one| record(&mut file, &one))?;
     file.flush()?;
@@ -175,7 +214,7 @@ fn anew(path: &Path, whose: &Whose, past: &Past) -> io::Result<BufWriter<File>> 
     Ok(file)
 }
 
-fn record<T: Serialize>(file: &mut BufWriter<File>, record: &T) -> io::Result<()> {
+fn record<T: Serialize>(file: &mut impl Write, record: &T) -> io::Result<()> {
     let bytes = postcard::to_stdvec(record).map_err(io::Error::other)?;
     file.write_all(&(bytes.len() as u32).to_le_bytes())?;
     file.write_all(&crc32c::crc32c(&bytes).to_le_bytes())?;
@@ -183,17 +222,14 @@ fn record<T: Serialize>(file: &mut BufWriter<File>, record: &T) -> io::Result<()
 }
 
 fn read(bytes: &[u8], whose: &Whose) -> Past {
-    let (mut past, mut rest) = (Past::default(), bytes);
-    match next(&mut rest).map(postcard::from_bytes::<(u32, Whose)>) {
-        Some(Ok((FORMAT, of))) if of == *whose => {}
-        _ => return past,
+    let mut records = bytes;
+    match next(&mut records).map(postcard::from_bytes::<(u32, Whose)>) {
+        Some(Ok((FORMAT, of))) if of == *whose => {
+            let past = Past::of(records);
+            Past { len: past.len + (bytes.len() - records.len()) as u64, ..past }
+        }
+        _ => Past::default(),
     }
-    past.len = (bytes.len() - rest.len()) as u64;
-    while let Some(Ok(record)) = next(&mut rest).map(postcard::from_bytes::<Record>) {
-        past.take_in(record);
-        past.len = (bytes.len() - rest.len()) as u64;
-    }
-    past
 }
 
 fn next<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
@@ -277,7 +313,7 @@ mod tests {
         // The second run reads the file that the first one wrote anew.
         for _ in 0..2 {
             let (journal, past) = open();
-            assert_eq!((past.session, journal.hidden()), (Some((5, 6)), vec![hidden("y")]));
+            assert_eq!((past.begun.session, journal.hidden()), (Some((5, 6)), vec![hidden("y")]));
         }
         fs::remove_dir_all(folder).unwrap();
     }

@@ -2,10 +2,11 @@
 //!
 //! Somebody may write to a file between the last look at it and its removal. So the file first gets a hidden name, in
 //! one atomic rename, and is looked at after that. If the file differs from the last look, it gets its name back.
-//! Hidden names are recorded before they are used ([`Memory`]), because this process may be killed, or the network cut,
+//! Hidden names are recorded before they are used ([`Journal`]), because this process may be killed, or the network cut,
 //! in the middle.
 
 use super::aside::names_beside;
+use super::journal::Journal;
 use super::plan::{Below, Side, Thing, parent};
 use super::rules::Rules;
 use baton_core::meta::ops::RenameHow;
@@ -13,7 +14,6 @@ use baton_core::types::{Errno, Name};
 use baton_fs_mount::tree::{Why, unique_part_name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io;
 
 /// A folder, local or in the tree. Paths are relative to the folder, and the empty path is the folder itself.
 pub(super) trait Location: Sync {
@@ -55,15 +55,6 @@ impl Hidden {
     }
 }
 
-/// A record of the things that may be hidden, which lasts even if this process is killed.
-pub(super) trait Memory: Sync {
-    fn hides(&self, hidden: &Hidden) -> io::Result<()>;
-    fn hides_no_more(&self, hidden: &Hidden) -> io::Result<()>;
-    /// Records that a path is not in step any more, because a step has taken its thing away. The next run would
-    /// otherwise take that for somebody's change, and repeat it on the other side, which may have the only copy.
-    fn forgets(&self, path: &[u8]) -> io::Result<()>;
-}
-
 /// The sign that somebody changed a thing since the last look at it, so that another look is needed.
 pub(super) struct Overtaken;
 
@@ -99,7 +90,7 @@ pub(super) fn in_folder(folder: &[u8], name: &[u8]) -> Below {
 pub(super) struct Names<'p> {
     pub(super) on: Side,
     pub(super) location: &'p dyn Location,
-    pub(super) memory: &'p dyn Memory,
+    pub(super) journal: &'p Journal,
 }
 
 impl Names<'_> {
@@ -128,14 +119,13 @@ impl Names<'_> {
     /// `old` meanwhile, it keeps its name.
     pub(super) fn replace(&self, made: Below, new: &Thing, name: &[u8], old: &Thing) -> Outcome<()> {
         let hidden = Hidden { on: self.on, at: made, name: name.to_vec(), known: vec![new.clone(), old.clone()] };
-        self.memory.hides(&hidden)?;
+        self.journal.hides(&hidden)?;
         match self.location.rename(&hidden.at, name, RenameHow::Exchange) {
             Err(why) if errno(&why) == Some(Errno::ENOENT) => {}
             outcome => {
                 outcome?;
                 let Some(now) = self.location.discard(&hidden)? else {
-                    self.memory.forgets(name)?;
-                    self.memory.hides_no_more(&hidden)?;
+                    self.journal.hides_no_more(&hidden)?;
                     return Ok(Ok(()));
                 };
                 self.change_back(&now, &hidden.name_at(&now))?;
@@ -158,7 +148,7 @@ impl Names<'_> {
             };
         }
         let hidden = Hidden { on: self.on, at: staged(path), name: path.to_vec(), known: vec![old.clone()] };
-        self.memory.hides(&hidden)?;
+        self.journal.hides(&hidden)?;
         let is_gone = match self.location.rename(path, &hidden.at, RenameHow::NoReplace) {
             Err(why) if errno(&why) == Some(Errno::ENOENT) => true,
             outcome => {
@@ -167,8 +157,7 @@ impl Names<'_> {
             }
         };
         if is_gone {
-            self.memory.forgets(path)?;
-            self.memory.hides_no_more(&hidden)?;
+            self.journal.hides_no_more(&hidden)?;
             return Ok(Ok(()));
         }
         self.settle(&hidden)?;
@@ -181,7 +170,7 @@ impl Names<'_> {
         if let Some(now) = self.location.discard(hidden)? {
             self.give_back(&now, &hidden.name_at(&now))?;
         }
-        Ok(self.memory.hides_no_more(hidden)?)
+        Ok(self.journal.hides_no_more(hidden)?)
     }
 
     fn give_back(&self, now: &[u8], name: &[u8]) -> Result<(), Why> {

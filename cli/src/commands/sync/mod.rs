@@ -17,6 +17,8 @@ mod here;
 mod journal;
 mod late;
 mod location;
+mod news;
+mod pass;
 mod plan;
 mod report;
 mod rules;
@@ -36,20 +38,21 @@ use baton_fs_mount::end_session;
 use baton_fs_mount::tree::TreePath;
 use baton_proto::v1::StatusRequest;
 use clap::Args;
-use engine::Engine;
+use engine::{Engine, Options};
 use hands::Hands;
 use heard::Heard;
 use here::Here;
 use journal::{Journal, Whose};
 use plan::{Side, Way};
+use report::Printed;
+use rules::Rules;
 pub(crate) use share::share;
 use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::time::{Duration, Instant};
+use std::sync::mpsc::{Receiver, channel};
 use there::There;
 
 /// Keep a local folder and a folder of the tree in step, both ways, until it is ended
@@ -98,11 +101,6 @@ pub(crate) struct SyncCommand {
     cluster: Cluster,
 }
 
-/// The pause that ends a series of changes. After the first change, others often follow at once.
-const QUIET: Duration = Duration::from_millis(50);
-/// The longest wait for the end of such a series.
-const PATIENCE: Duration = Duration::from_millis(300);
-
 impl SyncCommand {
     fn way(&self) -> Way {
         match (self.up, self.down) {
@@ -142,21 +140,19 @@ impl SyncCommand {
         let there = bytes(&path);
         heard::hear_there(connected.addresses.clone(), there.clone(), connected.name.clone(), tell)?;
         let id = here::identity(&about);
-        let whose = Whose { cluster: cluster_of(&connected)?, here: (root.clone(), id), there: (there.clone(), dir.0) };
+        let whose = Whose { cluster: cluster_of(&connected)?, here: (root.clone(), id), there: (there, dir.0) };
         let (journal, past) = Journal::open(&self.state_file(&whose)?, &whose)?;
-        if let Some((session, nonce)) = past.session {
+        if let Some((session, nonce)) = past.begun.session {
             let me = credentials::mine();
             let ended = end_session(&connected.addresses, &me, (SessionId(session), nonce));
             commands::runtime()?.block_on(ended).map_err(Failure::Unreachable)?;
         }
-        let is_left = !journal.hidden().is_empty();
+        let rules = Rules::read(&root, &self.exclude)?;
+        let options = Options { rules, way: self.way(), is_dry: self.dry_run, ids: (id, dir.0) };
         let hands = Hands { here: Here::new(root), there: There::new(connected, path), journal };
-        let mut engine = Engine::new(self, hands, past.last, there, (id, dir.0))?;
-        if is_left && !self.dry_run && !engine.settle() {
-            return Err(Failure::Told(1));
-        }
+        let mut engine = Engine::new(hands, past.last, options, Box::new(Printed::new(self.json, self.is_share)));
         let outcome = self.keep_in_step(&mut engine, &heard);
-        engine.keep_late(true)?;
+        news::keep_late(&mut engine, true)?;
         outcome
     }
 
@@ -185,7 +181,7 @@ impl SyncCommand {
         Ok(names::data_folder().ok_or_else(no_home)?.join("sync").join(format!("{:08x}", crc32c::crc32c(&of))))
     }
 
-    fn keep_in_step(&self, engine: &mut Engine, heard: &Receiver<Heard>) -> Result<(), Failure> {
+    fn keep_in_step(&self, engine: &mut Engine<Hands>, heard: &Receiver<Heard>) -> Result<(), Failure> {
         // The first message from the cluster says that all later changes will be reported.
         let mut everything = HashSet::new();
         while !everything.contains(&Side::There) {
@@ -196,7 +192,7 @@ impl SyncCommand {
                 Err(_) => return Err(Failure::Failed("the cluster has stopped reporting changes".into())),
             }
         }
-        engine.look_at_both()?;
+        engine.start()?;
         let mut is_first = true;
         loop {
             let all = engine.work()?;
@@ -204,13 +200,13 @@ impl SyncCommand {
                 return Ok(());
             }
             if !self.runs_on() {
-                if engine.keep_late(true)? {
+                if news::keep_late(engine, true)? {
                     continue;
                 }
                 if all || self.dry_run {
                     return Ok(());
                 }
-                if engine.report.has_trouble {
+                if engine.report.had_trouble() {
                     return Err(Failure::Told(1));
                 }
             }
@@ -221,56 +217,14 @@ impl SyncCommand {
                     false => say!("in step; Ctrl-C ends it"),
                 }
             }
-            while !self.news(engine, heard)? {
+            while !news::take_in(engine, heard, &self.exclude)? && !engine.is_due() {
                 if interrupt::came() {
                     return Ok(());
                 }
             }
-        }
-    }
-
-    /// Waits for changes and looks at the changed paths. Returns whether there may be something to do.
-    fn news(&self, engine: &mut Engine, heard: &Receiver<Heard>) -> Result<bool, Failure> {
-        let (mut here, mut there, mut everything) = (HashSet::new(), Vec::new(), HashSet::new());
-        for heard in wait(heard)? {
-            match heard {
-                Heard::Here(paths) => here.extend(paths),
-                Heard::There { event, by } => there.push((event, by)),
-                Heard::Everything(side) => _ = everything.insert(side),
-                Heard::Over(failure) => return Err(failure),
+            if !self.runs_on() {
+                engine.look_at_all(Side::Here)?;
             }
-        }
-        if !self.runs_on() {
-            everything.insert(Side::Here);
-        }
-        everything.iter().try_for_each(|side| engine.look_at_all(*side))?;
-        engine.happened_here(&here)?;
-        there.iter().try_for_each(|(event, by)| engine.happened_there(event, by))?;
-        let again = engine.look_again()?;
-        Ok(again || !(here.is_empty() && there.is_empty() && everything.is_empty()))
-    }
-}
-
-/// Waits for the next changes. Returns none if nothing happened for a while.
-fn wait(heard: &Receiver<Heard>) -> Result<Vec<Heard>, Failure> {
-    const TICK: Duration = Duration::from_millis(200);
-    let mut all = Vec::new();
-    let mut began = Instant::now();
-    loop {
-        match heard.recv_timeout(if all.is_empty() { TICK } else { QUIET }) {
-            Ok(one) => {
-                if all.is_empty() {
-                    began = Instant::now();
-                }
-                all.push(one);
-            }
-            Err(RecvTimeoutError::Timeout) => return Ok(all),
-            Err(RecvTimeoutError::Disconnected) => {
-                return Err(Failure::Failed("both sides have stopped reporting changes".into()));
-            }
-        }
-        if began.elapsed() > PATIENCE {
-            return Ok(all);
         }
     }
 }

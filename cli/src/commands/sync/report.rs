@@ -1,30 +1,34 @@
 //! Reports the steps to people and programs.
 
-use super::plan::{Below, Side, States, Step};
+use super::plan::{Side, States, Step};
 use crate::say::{complain, say};
 use crate::sentences::Sentences;
 use serde_json::json;
 
-pub(super) struct Report {
+pub(super) trait Report {
+    /// Reports a step that was carried out. `states` are those before the step.
+    fn did(&self, step: &Step, states: &States);
+    fn trouble(&mut self, what: &str);
+    fn had_trouble(&self) -> bool;
+}
+
+/// A report on standard output and standard error.
+pub(super) struct Printed {
     json: bool,
-    dry: bool,
     /// Whether steps are only for the log.
     quiet: bool,
     troubles: Sentences,
-    pub(super) has_trouble: bool,
+    had_trouble: bool,
 }
 
-impl Report {
-    pub(super) fn new(json: bool, dry: bool, quiet: bool) -> Report {
-        Report { json, dry, quiet, troubles: Sentences::default(), has_trouble: false }
+impl Printed {
+    pub(super) fn new(json: bool, quiet: bool) -> Printed {
+        Printed { json, quiet, troubles: Sentences::default(), had_trouble: false }
     }
+}
 
-    pub(super) fn is_dry(&self) -> bool {
-        self.dry
-    }
-
-    /// Reports a step that was carried out. `states` are those before the step.
-    pub(super) fn did(&self, step: &Step, states: &States) {
+impl Report for Printed {
+    fn did(&self, step: &Step, states: &States) {
         let text = |path: &[u8]| String::from_utf8_lossy(path).into_owned();
         let word = match step {
             Step::Agree { .. } => return,
@@ -54,14 +58,12 @@ impl Report {
         }
     }
 
-    /// Reports the new name of data that was written to a file after the file had been replaced or removed.
-    pub(super) fn late(&self, name: &Below, now: &Below) {
-        let (name, now) = (String::from_utf8_lossy(name), String::from_utf8_lossy(now));
-        complain!("{name} was written to while it was replaced or removed: the new data is in {now}");
+    fn trouble(&mut self, what: &str) {
+        self.had_trouble = true;
+        self.troubles.say(what);
     }
 
-    pub(super) fn trouble(&mut self, what: &str) {
-        self.has_trouble = true;
-        self.troubles.say(what);
+    fn had_trouble(&self) -> bool {
+        self.had_trouble
     }
 }

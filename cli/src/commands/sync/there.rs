@@ -8,6 +8,7 @@ use super::location::{Hidden, Location, Outcome, Overtaken, errno, in_folder, st
 use super::plan::{Below, Body, Side, Thing, parent, take_all};
 use super::rules::Rules;
 use crate::cluster::Connected;
+use crate::commands::watch::bytes;
 use crate::poison::unpoisoned;
 use baton_core::limits::INLINE_WRITE_MAX;
 use baton_core::meta::DirEntry;
@@ -17,7 +18,7 @@ use baton_fs_mount::tree::{LeftOpen, OpenFile, Tree, TreePath, Why, part_name};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
-use std::io::Seek;
+use std::io::{Read, Seek};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::{Mutex, MutexGuard, RwLock};
 use std::time::{Duration, Instant, SystemTime};
@@ -38,6 +39,11 @@ pub(super) struct There {
 impl There {
     pub(super) fn new(connected: Connected, root: TreePath) -> There {
         There { connected, root, folders: RwLock::default(), late: Mutex::default() }
+    }
+
+    /// Returns the path of the folder in the tree.
+    pub(super) fn path(&self) -> Vec<u8> {
+        bytes(&self.root)
     }
 
     fn tree(&self) -> &Tree {
@@ -244,11 +250,11 @@ impl There {
         if !matches!(thing.body, Body::File { size, .. } if size <= INLINE_WRITE_MAX as u64) {
             return Ok(Ok(None));
         }
-        let data: Bytes = match std::fs::read(here.at(path)) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Err(Overtaken)),
-            data => data?.into(),
-        };
-        if here.look(path)?.is_none_or(|now| now.body != thing.body) {
+        let Some(mut file) = here.open(path, thing)? else { return Ok(Err(Overtaken)) };
+        let mut data = Vec::new();
+        file.read_to_end(&mut data)?;
+        let data = Bytes::from(data);
+        if here.look(path)?.is_none_or(|now| now.differs(thing)) {
             return Ok(Err(Overtaken));
         }
         let how = (thing.mode, Stamp::from_nanos(thing.time.into()));
@@ -261,10 +267,7 @@ impl There {
 
     /// Sends a local file under a name that nobody else has.
     pub(super) fn send(&self, here: &Here, path: &[u8], thing: &Thing, may_grow: bool) -> Outcome<Below> {
-        let file = match File::open(here.at(path)) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Err(Overtaken)),
-            file => file?,
-        };
+        let Some(file) = here.open(path, thing)? else { return Ok(Err(Overtaken)) };
         let (to, modified) = (staged(path), Stamp::from_nanos(thing.time.into()));
         let (dir, name) = self.location(&to)?;
         // If the transfer of a long file broke off, it goes on where it was.
@@ -275,7 +278,7 @@ impl There {
             stored => stored?,
         }
         let after = here.look(path)?;
-        if may_grow || after.is_some_and(|after| after.body == thing.body) {
+        if may_grow || after.is_some_and(|after| !after.differs(thing)) {
             return Ok(Ok(to));
         }
         let _gone = self.remove(&to, false);
@@ -309,10 +312,10 @@ impl There {
         Ok(Ok(()))
     }
 
-    /// Whether both sides have the same bytes under a name.
-    pub(super) fn is_same(&self, here: &Here, path: &[u8]) -> Result<bool, Why> {
-        let file = self.tree().open_file(&self.at(path)?)?;
-        let mut same = Comparing { with: File::open(here.at(path))?, is_same: true };
+    /// Whether a file in the tree has the same bytes as a local one.
+    pub(super) fn is_same(&self, thing: &Thing, with: File) -> Result<bool, Why> {
+        let file = self.tree().open(Ino(thing.id))?;
+        let mut same = Comparing { with, is_same: true };
         let len = file.read_into(0, &mut same, |_| {})?;
         Ok(same.is_same && len == same.with.metadata()?.len())
     }
@@ -326,7 +329,6 @@ struct Comparing {
 
 impl std::io::Write for Comparing {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        use std::io::Read;
         if self.is_same {
             let mut ours = vec![0; bytes.len()];
             self.is_same = self.with.read_exact(&mut ours).is_ok() && ours == bytes;

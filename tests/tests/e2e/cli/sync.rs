@@ -253,6 +253,8 @@ struct Programs {
     written: BTreeMap<String, PathBuf>,
     /// Files that a program replaced or removed, and that were others than it had just seen.
     unseen: usize,
+    /// Texts that were written to a file that had lost its name since the `open`.
+    late: Vec<String>,
 }
 
 impl Programs {
@@ -266,7 +268,10 @@ impl Programs {
                 let outcome = write_over(&name, &text, &mut old);
                 println!("{number}: wrote to {} over {old:?}: {outcome:?}", name.display());
                 self.written.remove(&old);
-                if outcome.is_ok() {
+                if let Ok(ino) = outcome {
+                    if !name.metadata().is_ok_and(|now| now.ino() == ino) {
+                        self.late.push(text.clone());
+                    }
                     self.written.insert(text, name);
                 }
             }
@@ -283,6 +288,14 @@ impl Programs {
                 self.replaces(&any, |is_there| if is_there { std::fs::remove_file(&any) } else { Ok(()) });
             }
             _ => {}
+        }
+    }
+
+    /// Gives up the writes to files without a name. `baton sync` holds such a file open for two seconds before it
+    /// saves the text, and does not promise that across a kill (docs/commands).
+    fn sync_was_killed(&mut self) {
+        for text in &self.late {
+            self.written.remove(text);
         }
     }
 
@@ -308,13 +321,15 @@ impl Programs {
     }
 }
 
-/// Gives a file another content, as editors do that keep the file. `old` gets the content that it had.
-fn write_over(path: &Path, text: &str, old: &mut String) -> std::io::Result<()> {
+/// Gives a file another content, as editors do that keep the file. `old` gets the content that it had. Returns the
+/// inode.
+fn write_over(path: &Path, text: &str, old: &mut String) -> std::io::Result<u64> {
     let mut file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
     file.read_to_string(old)?;
     file.set_len(0)?;
     std::io::Seek::rewind(&mut file)?;
-    file.write_all(text.as_bytes())
+    file.write_all(text.as_bytes())?;
+    Ok(file.metadata()?.ino())
 }
 
 /// Goes down from a folder at random, by entries of some kinds. To choose among all paths would take a walk of the
@@ -346,7 +361,7 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
     const CUT: Duration = Duration::from_secs(4);
     let mut kept = Kept::apart();
     let dice = Dice::new(number_from_env("BATON_SYNC_SEED", 1));
-    let mut programs = Programs { dice, written: BTreeMap::new(), unseen: 0 };
+    let mut programs = Programs { dice, written: BTreeMap::new(), unseen: 0, late: Vec::new() };
     let mut sync = kept.start(&[]);
     let mut killed = None;
     for number in (0..1_000).step_by(sized(2, 1)) {
@@ -369,6 +384,7 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
             }
             500 | 900 => {
                 sync.kill();
+                programs.sync_was_killed();
                 kept.heal();
                 sync = kept.begin(&[]);
             }
@@ -383,7 +399,12 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
         let is_all = lost.len() <= programs.unseen;
         is_all.then_some(()).ok_or_else(|| format!("nothing is lost, and not {lost:?} of\n{all:#?}\n{}", sync.said()))
     });
-    println!("{} texts are there, {} were replaced unseen", programs.written.len(), programs.unseen);
+    println!(
+        "{} texts are there, {} replaced unseen, {} late",
+        programs.written.len(),
+        programs.unseen,
+        programs.late.len()
+    );
     assert!(programs.written.len() > 20, "{:?}", programs.written);
     sync.signal(Signal::TERM);
     assert!(sync.wait_for_end(SOON).success(), "{}", sync.said());

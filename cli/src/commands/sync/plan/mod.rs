@@ -25,7 +25,7 @@ mod steps;
 pub(super) use steps::Planner;
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// A path relative to the folder, without a leading slash.
 pub(super) type Below = Vec<u8>;
@@ -208,6 +208,34 @@ impl States {
         let same_number = self.last.len() == self.here.len() && self.last.len() == self.there.len();
         same_number
             && all.all(|(((path, last), here), there)| here == (path, &last.here) && there == (path, &last.there))
+    }
+
+    /// Leaves out the steps that remove or replace the twin of a thing that an earlier step removes or replaces. A pair
+    /// that has moved may be known under two names, and seem gone from another side under each.
+    pub(super) fn spare_twins(&self, mut steps: Vec<Step>) -> Vec<Step> {
+        let mut doomed = HashSet::new();
+        steps.retain(|step| {
+            let (Step::Remove { on, path } | Step::Copy { on, path } | Step::Rename { on, to: path, .. }) = step else {
+                return true;
+            };
+            let (Some(old), Some(last)) = (self.on(*on).get(path), self.last.get(path)) else { return true };
+            let has_twin = !doomed.contains(&(on.other(), last.on(on.other()).id));
+            doomed.insert((*on, old.id));
+            has_twin
+        });
+        steps
+    }
+
+    /// Returns the names under which any of the three states has one of these ids.
+    pub(super) fn names_of(&self, ids: &HashSet<(Side, u64)>) -> Vec<(Side, Below, u64)> {
+        let things = Side::BOTH.into_iter().flat_map(|side| {
+            let last = self.last.iter().map(move |(path, pair)| (path, pair.on(side)));
+            last.chain(self.on(side)).map(move |(path, thing)| (side, path, thing.id))
+        });
+        things
+            .filter(|(side, _, id)| ids.contains(&(*side, *id)))
+            .map(|(side, path, id)| (side, path.clone(), id))
+            .collect()
     }
 
     /// Updates the states after this side repeated a rename of the other one. The renamed thing was in step, and still

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 pub(in super::super) struct Planner<'s> {
     pub(in super::super) states: &'s States,
     pub(in super::super) way: Way,
-    /// Whether a file that both sides changed has the same bytes on both. Called only where size and time do not tell.
+    /// Whether a file that both sides changed has the same bytes on both.
     pub(in super::super) is_same: &'s mut dyn FnMut(&[u8]) -> bool,
     /// Returns the new name for a side's thing that loses its path.
     pub(in super::super) aside: &'s dyn Fn(&[u8], Side, &Thing) -> Below,
@@ -97,7 +97,10 @@ impl Planner<'_> {
     fn are_same(&mut self, path: &[u8], here: &Thing, there: &Thing) -> bool {
         match (&here.body, &there.body) {
             (Body::File { size, .. }, Body::File { size: other, .. }) => {
-                size == other && (here.time == there.time || (self.is_same)(path))
+                // Different files can have the same size and time. Only the first comparison relies on these, because it
+                // would have to read both folders whole.
+                let is_first = self.states.last.is_empty();
+                size == other && ((is_first && here.time == there.time) || (self.is_same)(path))
             }
             (one, other) => one == other,
         }
