@@ -28,3 +28,14 @@ fn a_message_that_contradicts_the_log_stops_no_node() {
     }
     assert_eq!((cluster.leader(), cluster.machine(follower).here.consensus.committed()), (leader, last));
 }
+
+/// The library would parse a proposed change of members with protobuf 2, whose stack a message can overflow.
+#[test]
+fn a_proposal_of_another_node_is_dropped() {
+    let mut cluster = Cluster::formed();
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let last = cluster.machine(leader).here.consensus.last_index();
+    let (msg_type, entries) = (MessageType::MsgPropose, vec![Entry::default()].into());
+    survives(&mut cluster, (follower, leader), Message { msg_type, entries, ..Message::default() });
+    assert_eq!(cluster.machine(leader).here.consensus.last_index(), last);
+}
