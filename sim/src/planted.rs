@@ -37,6 +37,12 @@ pub enum Planted {
     KernelKeeps,
     /// A kernel reports that it forgot something before it does.
     EarlyForgot,
+    /// A kernel keeps the names of a listing for a second longer than it may.
+    ListedNamesKept,
+    /// A kernel keeps the attributes of a listing for a second longer than it may.
+    ListedAttributesKept,
+    /// A kernel keeps the entries of a listing though the mount has no copies of them.
+    ListingUncovered,
     /// A kernel keeps pages that it was told to forget.
     PagesKept,
     /// A mount whose lease ends does not make its kernel forget pages.
@@ -76,7 +82,7 @@ pub enum Planted {
 }
 
 impl Planted {
-    pub const ALL: [Planted; 25] = [
+    pub const ALL: [Planted; 28] = [
         Planted::EarlyPersisted,
         Planted::StaleReader,
         Planted::SliceNotStored,
@@ -93,6 +99,9 @@ impl Planted {
         Planted::LateFacts,
         Planted::KernelKeeps,
         Planted::EarlyForgot,
+        Planted::ListedNamesKept,
+        Planted::ListedAttributesKept,
+        Planted::ListingUncovered,
         Planted::PagesKept,
         Planted::PagesOutliveLease,
         Planted::LeaseOfAnybody,
@@ -135,6 +144,9 @@ impl Planted {
             Planted::LateFacts => "late-facts",
             Planted::KernelKeeps => "kernel-keeps",
             Planted::EarlyForgot => "early-forgot",
+            Planted::ListedNamesKept => "listed-names-kept",
+            Planted::ListedAttributesKept => "listed-attributes-kept",
+            Planted::ListingUncovered => "listing-uncovered",
             Planted::PagesKept => "pages-kept",
             Planted::PagesOutliveLease => "pages-outlive-lease",
             Planted::LeaseOfAnybody => "lease-of-anybody",

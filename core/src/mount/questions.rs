@@ -27,7 +27,8 @@ impl MountMachine {
             self.calls.get_mut(id).into_iter().for_each(|running| running.is_covered(now));
         } else if let Some(reply) = self.copies.answer(&self.delegations.records, &cred, &query, now) {
             self.cover_answer(&query, &reply);
-            return self.go_on(id, |running| running.answered(reply, true, now));
+            let is_covered = !self.lists_delegated(&query, &reply);
+            return self.go_on(id, |running| running.answered(reply, is_covered, now));
         }
         if !self.journal.wait(id, subject) {
             self.ask_for_program(id, cred, query);
@@ -76,7 +77,8 @@ impl MountMachine {
             // A delegated directory may have changed since the node's answer.
             let records = &self.delegations.records;
             let is_current = !query.subject().is_some_and(|ino| records.holds(ino))
-                && !found(&reply).is_some_and(|ino| records.is_busy(ino));
+                && !found(&reply).is_some_and(|ino| records.is_busy(ino))
+                && !self.lists_delegated(&query, &reply);
             self.cover_answer(&query, &reply);
             self.go_on(call, |running| running.answered(reply, kept && is_current, now));
         } else {
@@ -91,6 +93,12 @@ impl MountMachine {
 
 /// The copies that the mount gives itself, so that its kernel may keep delegated objects.
 impl MountMachine {
+    /// Whether a listing shows anything delegated. The mount gives itself no copies for a listing.
+    fn lists_delegated(&self, query: &Query, reply: &Reply) -> bool {
+        let Reply::Done(Answer::Listing { entries, .. }) = reply else { return false };
+        entries.iter().map(|entry| entry.ino).chain(query.subject()).any(|ino| self.delegations.records.holds(ino))
+    }
+
     fn cover_answer(&mut self, query: &Query, reply: &Reply) {
         if let Query::Lookup(Lookup { dir, name: LookupName::Name(name) }) = query {
             self.cover_name(*dir, name);

@@ -6,6 +6,7 @@ use crate::types::{Ino, Name};
 pub type Part = (u64, u64);
 
 /// The times (on the mount's clock) until which the kernel may keep an answer; 0 if it may use the answer only once.
+/// For a listing, they hold for all entries but subdirectories.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Valid {
     pub entry: u64,
@@ -14,7 +15,7 @@ pub struct Valid {
     pub pages: Pages,
 }
 
-/// Whether the kernel may keep bytes of a file, or a directory's listing.
+/// Whether the kernel may keep bytes of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pages {
     #[default]

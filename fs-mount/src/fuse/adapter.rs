@@ -392,11 +392,13 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn readdir(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: u64, reply: ReplyDirectory) {
-        listing::fill(self.caller.clone(), who(request), self.root.ino(number), offset, reply);
+        let (call, done) = listing::fill(self.root.ino(number), offset, reply);
+        self.call(who(request), call, done);
     }
 
     fn readdirplus(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        listing::fill(self.caller.clone(), who(request), self.root.ino(number), offset, reply);
+        let (call, done) = listing::fill(self.root.ino(number), offset, reply);
+        self.call(who(request), call, done);
     }
 
     fn releasedir(&self, request: &Request, _number: INodeNo, fh: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
@@ -428,11 +430,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn getxattr(&self, request: &Request, number: INodeNo, name: &OsStr, room: u32, reply: ReplyXattr) {
-        // `ls -l` asks for the ACL of each file. ACLs are not supported, so the answer needs no call.
-        let call = match xattr_name(name) {
-            Ok(name) if name.is_in("system.") => Err(Errno::EOPNOTSUPP),
-            name => name.map(|name| ask(GetXattr { ino: self.root.ino(number), name })),
-        };
+        let call = xattr_name(name).map(|name| ask(GetXattr { ino: self.root.ino(number), name }));
         self.carry(request, call, reply, answer::xattr(room));
     }
 

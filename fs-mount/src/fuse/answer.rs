@@ -100,7 +100,7 @@ pub(super) fn shown(reply: ReplyAttr, result: Result<Done, Errno>, kept: Kept) {
 
 /// Returns the time left until a moment. Call this as late as possible: the kernel starts to count when it gets the
 /// reply.
-fn left(until: Option<Duration>) -> Duration {
+pub(super) fn left(until: Option<Duration>) -> Duration {
     until.map_or(KEPT, |until| until.saturating_sub(clock::now()))
 }
 

@@ -41,7 +41,11 @@ pub(super) fn file_name(name: &OsStr) -> Result<Name, Errno> {
     Ok(Name::new(name.as_bytes())?)
 }
 
+/// Refuses ACLs and SELinux labels, which are not supported. `ls -l` asks for both of each file until it gets this error.
 pub(super) fn xattr_name(name: &OsStr) -> Result<XattrName, Errno> {
+    if name == "security.selinux" || name.as_bytes().starts_with(b"system.") {
+        return Err(Errno::EOPNOTSUPP);
+    }
     Ok(XattrName::new(name.as_bytes())?)
 }
 

@@ -1,11 +1,11 @@
-//! Lists a directory: fills one reply, with as many queries as that takes.
+//! Lists a directory: fills one reply.
 //!
 //! The position in a listing is the cookie of an entry, and nothing else. So `seekdir` to any earlier position works,
 //! whatever was created or removed since. `.` and `..` are not stored; their cookies are 1 and 2 here.
 
-use super::answer::{Refuse, unexpected};
+use super::answer::{Refuse, left, unexpected};
 use super::convert::{GENERATION, KEPT, file_attr, file_type};
-use super::{Caller, Who};
+use super::{Kept, OnDone};
 use baton_core::limits::LISTING_MAX;
 use baton_core::meta::ops::ReadDir;
 use baton_core::meta::{Answer, DirEntry, Query};
@@ -14,7 +14,7 @@ use baton_core::types::{Attr, Cookie, Errno, Ino, Kind, Stamp, Version};
 use fuser::{INodeNo, ReplyDirectory, ReplyDirectoryPlus};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::sync::Arc;
+use std::time::Duration;
 
 /// The inode number shown for `..`. Finding the real number would cost another call, and no program uses it. libfuse
 /// shows this "unknown" number, too.
@@ -26,8 +26,8 @@ pub(super) trait Page: Refuse {
     const ATTRS: bool;
     /// The number of entries that fit, roughly: the C library reads 32 KiB at once.
     const ROOM: u32;
-    /// Adds an entry. Returns true if the reply was full and did not take the entry.
-    fn is_full_for(&mut self, entry: &DirEntry) -> Result<bool, Errno>;
+    /// Adds an entry, which the kernel may keep for this long. Returns true if the reply was full .
+    fn is_full_for(&mut self, entry: &DirEntry, kept: Duration) -> Result<bool, Errno>;
     fn send(self);
 }
 
@@ -35,7 +35,7 @@ impl Page for ReplyDirectory {
     const ATTRS: bool = false;
     const ROOM: u32 = LISTING_MAX as u32;
 
-    fn is_full_for(&mut self, entry: &DirEntry) -> Result<bool, Errno> {
+    fn is_full_for(&mut self, entry: &DirEntry, _kept: Duration) -> Result<bool, Errno> {
         let name = OsStr::from_bytes(entry.name.as_bytes());
         Ok(self.add(INodeNo(entry.ino.0), entry.cookie.0, file_type(entry.kind), name))
     }
@@ -49,11 +49,12 @@ impl Page for ReplyDirectoryPlus {
     const ATTRS: bool = true;
     const ROOM: u32 = 192;
 
-    fn is_full_for(&mut self, entry: &DirEntry) -> Result<bool, Errno> {
+    fn is_full_for(&mut self, entry: &DirEntry, kept: Duration) -> Result<bool, Errno> {
         let attr = entry.attr.as_ref().ok_or(Errno::EIO)?;
         let name = OsStr::from_bytes(entry.name.as_bytes());
         let ino = INodeNo(entry.ino.0);
-        Ok(self.add(ino, entry.cookie.0, name, &KEPT, &file_attr(attr), GENERATION))
+        let kept = if entry.kind == Kind::Directory { KEPT } else { kept };
+        Ok(self.add(ino, entry.cookie.0, name, &kept, &file_attr(attr), GENERATION))
     }
 
     fn send(self) {
@@ -112,65 +113,29 @@ fn some_directory(ino: Ino) -> Attr {
     }
 }
 
-/// One reply that is being filled.
-struct Filling<C, P> {
-    caller: Arc<C>,
-    who: Who,
-    dir: Ino,
-    after: Cookie,
-    page: P,
-    /// Whether the page already has an entry other than the dots.
-    some: bool,
-}
-
-/// Fills a page with the entries after `offset`, and sends the page.
+/// Returns the call for the entries after `offset`, and the function that puts its answer into the page and sends it.
 #[expect(private_bounds)]
-pub(super) fn fill<C: Caller, P: Page + Dots>(caller: Arc<C>, who: Who, dir: Ino, offset: u64, mut page: P) {
+pub(super) fn fill<P: Page + Dots>(dir: Ino, offset: u64, mut page: P) -> (Call, OnDone) {
     page.add_dots(dir, offset);
     let after = if offset < Cookie::FIRST.0 { Cookie(0) } else { Cookie(offset) };
-    Filling { caller, who, dir, after, page, some: false }.ask();
+    let query = Query::ReadDir(ReadDir { ino: dir, after, max: P::ROOM, attrs: P::ATTRS });
+    (Call::Ask(query), Box::new(move |result, kept| send(page, result, kept)))
 }
 
-impl<C: Caller, P: Page> Filling<C, P> {
-    fn ask(self) {
-        let query = Query::ReadDir(ReadDir { ino: self.dir, after: self.after, max: P::ROOM, attrs: P::ATTRS });
-        let (caller, who) = (self.caller.clone(), self.who);
-        caller.call(who, Call::Ask(query), Box::new(move |result, _kept| self.take(result)));
-    }
-
-    fn take(mut self, result: Result<Done, Errno>) {
-        match result {
-            Ok(Done::Answer(Answer::Listing { entries, end })) => {
-                // A further question for the last few places of a page would cost as much as this one.
-                let end = end || entries.is_empty() || entries.len() >= P::ROOM as usize;
-                for entry in &entries {
-                    match self.page.is_full_for(entry) {
-                        Ok(true) => return self.page.send(),
-                        Ok(false) => self.after = entry.cookie,
-                        Err(errno) => return self.page.refuse(errno),
-                    }
-                    self.some = true;
-                }
-                if end { self.page.send() } else { self.ask() }
-            }
-            Ok(other) => unexpected(self.page, &other),
-            // The entries found so far are valid; the next request meets the error again.
-            Err(_) if self.some => self.page.send(),
-            Err(errno) => self.page.refuse(errno),
+/// Sends the entries of one answer, however few. A page that waited for more would outlast the times of the first ones.
+fn send(mut page: impl Page, result: Result<Done, Errno>, kept: Kept) {
+    let entries = match result {
+        Ok(Done::Answer(Answer::Listing { entries, .. })) => entries,
+        Ok(other) => return unexpected(page, &other),
+        Err(errno) => return page.refuse(errno),
+    };
+    let kept = left(kept.entry);
+    for entry in &entries {
+        match page.is_full_for(entry, kept) {
+            Ok(true) => break,
+            Ok(false) => {}
+            Err(errno) => return page.refuse(errno),
         }
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_dots_come_first_and_once() {
-        let names = |after| dots(Ino(7), after).map(|(_, name, _)| name).collect::<Vec<_>>();
-        assert_eq!(names(0), [".", ".."]);
-        assert_eq!(names(1), [".."]);
-        assert_eq!(names(2), [] as [&str; 0]);
-        assert_eq!(dots(Ino::ROOT, 1).next(), Some((2, "..", Ino::ROOT)));
-    }
+    page.send();
 }

@@ -17,11 +17,11 @@ mod pages;
 pub(crate) use pages::{Notice, PAGE, PageRead};
 
 use crate::check::Act;
-use crate::names::name_of;
+use crate::names::{name_id, name_of};
 use baton_core::meta::Answer;
 use baton_core::meta::ops::RenameHow;
 use baton_core::mount::{Call, Done, Forget, Valid};
-use baton_core::types::{Attr, Errno, Ino, Name};
+use baton_core::types::{Attr, Errno, Ino, Kind, Name};
 use directories::names_changed;
 use pages::Pages;
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,6 +123,13 @@ impl Kernel {
                 if valid.attr > 0 && !self.forgot_since(*ino, since) =>
             {
                 self.attrs.insert(*ino, (attr.clone(), valid.attr + TICK_US));
+            }
+            (Act::List { dir }, Ok(Done::Answer(Answer::Listing { entries, .. }))) if valid.entry > 0 => {
+                for entry in entries.iter().filter(|entry| entry.kind != Kind::Directory) {
+                    let found =
+                        Ok(Done::Answer(Answer::Attr(entry.attr.clone().expect("the kernel asked for attributes"))));
+                    self.hear(&Act::Lookup { dir: *dir, name: name_id(&entry.name) }, since, &found, valid);
+                }
             }
             (Act::Rename { dir, name, new_dir, new_name, how }, Ok(_)) => {
                 let (old, new) = ((*dir, name_of(*name)), (*new_dir, name_of(*new_name)));

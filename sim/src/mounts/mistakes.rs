@@ -4,6 +4,7 @@ use crate::planted::Planted;
 use crate::scene::Scene;
 use baton_core::meta::ops::WriteAt;
 use baton_core::meta::{Answer, Op, Terms};
+use baton_core::mount::Valid;
 use baton_core::session::{Command, Reply, ToMount, ToNode};
 use baton_core::types::SessionId;
 
@@ -113,6 +114,19 @@ impl Mistakes {
             _ => {}
         }
         message
+    }
+}
+
+/// Returns the times for which the kernel really keeps the entries of a listing.
+pub(super) fn listing_kept(scene: &mut Scene, now: u64, valid: Valid) -> Valid {
+    if valid.entry > 0 {
+        scene.count("listing that a kernel keeps");
+    }
+    match (scene.plan.planted, valid.entry) {
+        (Some(Planted::ListedNamesKept), 1..) => Valid { entry: valid.entry + 1_000_000, ..valid },
+        (Some(Planted::ListedAttributesKept), 1..) => Valid { attr: valid.attr + 1_000_000, ..valid },
+        (Some(Planted::ListingUncovered), 0) => Valid { entry: now + 100_000, attr: now + 100_000, ..valid },
+        _ => valid,
     }
 }
 

@@ -43,7 +43,7 @@ const SWEPT_MAX: usize = 4 * GIVE_BACK_MAX;
 /// The most copies that only save questions. The others are kept for those that protect pages.
 const SAVING_MAX: usize = COPIES_OF_MOUNT_MAX / 4 * 3;
 /// The kernel may keep an answer for this much longer than it was told, because it counts in ticks and rounds up.
-pub(super) const KERNEL_ROUNDS_US: u64 = 20_000;
+const KERNEL_ROUNDS_US: u64 = 20_000;
 
 #[derive(Default)]
 pub(super) struct Copies {
@@ -194,6 +194,18 @@ impl Copies {
             return 0;
         }
         held.kernel.until = held.kernel.until.max(until + KERNEL_ROUNDS_US);
+        until
+    }
+
+    /// Returns until when the kernel may keep the attributes that come with a name. If the kernel does not know the object
+    /// yet, it cannot be told to forget them while they are on their way. The kernel says so, and a recall of the object
+    /// then waits until their time is over.
+    pub(super) fn let_kernel_keep_found(&mut self, ino: Ino, longest: u64, now: u64) -> u64 {
+        let object = &Object::Whole(ino);
+        let until = self.let_kernel_keep(object, longest, now);
+        if let Some(held) = self.get_mut(object).filter(|_| until > 0) {
+            held.kernel.sure_until = held.kernel.sure_until.max(until + KERNEL_ROUNDS_US);
+        }
         until
     }
 }

@@ -5,7 +5,7 @@ use super::owners::let_kernel_keep_name;
 use super::{Context, Kernel, QUIET_US};
 use crate::meta::{Answer, Query};
 use crate::mount::call::{Call, CallId, Done, End, Running};
-use crate::mount::copies::{Copies, KERNEL_ROUNDS_US};
+use crate::mount::copies::Copies;
 use crate::mount::told::{Pages, Valid};
 use crate::types::{Attr, Errno, Ino, Kind, Object};
 
@@ -35,6 +35,13 @@ impl Kernel {
             return Valid::default();
         }
         match &running.call {
+            Call::Ask(Query::ReadDir(list)) if list.attrs => match outcome {
+                Ok(End::Done(Done::Answer(Answer::Listing { entries, .. }))) => {
+                    let until = self.listings.let_kernel_keep(list.ino, entries, mount.copies, mount.now);
+                    Valid { entry: until, attr: until, ..Valid::default() }
+                }
+                _ => Valid::default(),
+            },
             Call::Ask(query) => {
                 let found = match outcome {
                     Ok(End::Done(Done::Answer(Answer::Attr(attr)))) => Some(attr.ino),
@@ -43,7 +50,7 @@ impl Kernel {
                 validity(query, found, mount.copies, mount.now)
             }
             Call::Open { write: false, .. } => match outcome {
-                // The kernel keeps no listings (docs/decisions).
+                // The kernel asks for each listing, because only a new one renews the times of its entries.
                 Ok(End::Opened(attr)) if attr.kind == Kind::File => {
                     Valid { pages: self.pages_of(attr, mount), ..Valid::default() }
                 }
@@ -97,7 +104,7 @@ fn validity(query: &Query, found: Option<Ino>, copies: &mut Copies, now: u64) ->
             let (entry, attr) = match found {
                 Some(ino) => (
                     let_kernel_keep_name(copies, &entry, ino, longest, now),
-                    let_kernel_keep_found(copies, &Object::Whole(ino), longest, now),
+                    copies.let_kernel_keep_found(ino, longest, now),
                 ),
                 None => (copies.let_kernel_keep(&entry, longest, now), 0),
             };
@@ -112,15 +119,4 @@ fn longest(name: &Object, copies: &mut Copies, now: u64) -> u64 {
     let Some(held) = copies.get_mut(name) else { return NAME_US };
     held.kernel.answered = now;
     NAME_US.max((now - held.since) / 2)
-}
-
-/// Returns until when the kernel may keep the attributes that come with a name. If the kernel does not know the object
-/// yet, it cannot be told to forget them while they are on their way. The kernel says so, and a recall of the object
-/// then waits until their time is over.
-fn let_kernel_keep_found(copies: &mut Copies, object: &Object, longest: u64, now: u64) -> u64 {
-    let until = copies.let_kernel_keep(object, longest, now);
-    if let Some(held) = copies.get_mut(object).filter(|_| until > 0) {
-        held.kernel.sure_until = held.kernel.sure_until.max(until + KERNEL_ROUNDS_US);
-    }
-    until
 }

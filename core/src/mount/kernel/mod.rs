@@ -16,7 +16,8 @@
 //!
 //! The kernel checks permissions by itself (`default_permissions`). [`owners`] says what follows from that for names,
 //! and [`own`] what becomes of copies when this mount itself changes something. [`answers`] says what the kernel learns
-//! with each answer, [`pages`] keeps the bytes that it has, and [`locations`] the directories.
+//! with each answer, and [`listings`] with a listing. [`pages`] keeps the bytes that it has, and [`locations`] the
+//! directories.
 //!
 //! Invariant: the kernel's times end before the lease, and an object is returned only when they are over, or the kernel
 //! let go of it.
@@ -26,6 +27,7 @@ mod cached;
 mod context;
 mod delegated;
 mod leaving;
+mod listings;
 mod locations;
 mod own;
 mod owners;
@@ -42,6 +44,7 @@ use crate::meta::Fact;
 use crate::session::ToNode;
 use crate::types::{Ino, Name, Object};
 use leaving::Leaving;
+use listings::Listings;
 use locations::Locations;
 use pages::Pages as KernelPages;
 use std::collections::BTreeMap;
@@ -63,6 +66,7 @@ pub(super) struct Kernel {
     leaving: BTreeMap<Object, Leaving>,
     pages: KernelPages,
     locations: Locations,
+    listings: Listings,
     /// The objects that this mount itself changed a moment ago, and when the last reply came.
     changed: BTreeMap<Ino, u64>,
     swept: u64,
@@ -92,6 +96,7 @@ impl Kernel {
         let mut gone = Vec::new();
         mount.copies.count_recalled(objects.len());
         for object in objects {
+            self.listings.recalled(&object, mount.now);
             let comes = self.comes_with_a_reply(&object, mount);
             if !self.leaving.contains_key(&object) {
                 self.take(&object, comes, mount);
@@ -267,6 +272,7 @@ impl Kernel {
         }
         self.swept = mount.now;
         self.changed.retain(|_, at| *at + QUIET_US > mount.now);
+        self.listings.sweep(mount.now);
         self.pages.tick_mapped(mount.now);
         self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
         let open = mount.programs.handles.showing_pages();

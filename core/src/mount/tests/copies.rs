@@ -1,9 +1,9 @@
 //! Conversations between a mount, its node and its kernel about copies.
 
 use super::*;
-use crate::meta::ops::{Lookup, LookupName, Mkdir, Rename, RenameHow, SetAttr};
+use crate::meta::ops::{Lookup, LookupName, Mkdir, ReadDir, Rename, RenameHow, SetAttr};
 use crate::meta::testing::SET_NOTHING;
-use crate::meta::{Entry, Fact, Inode, Key, Query, Record, Value};
+use crate::meta::{DirEntry, Entry, Fact, Inode, Key, Query, Record, Value};
 use crate::types::{Cookie, Object, Version};
 
 pub(super) const WHOLE: Object = Object::Whole(Ino(5));
@@ -180,6 +180,32 @@ fn a_name_goes_back_when_its_time_is_over_though_the_kernel_is_busy() {
     assert_eq!(s.told(), []);
     s.wait(80_000);
     assert!(s.told().contains(&ToNode::Returned(vec![entry])));
+}
+
+/// Lists the root, which has the file `f`. Returns until when the kernel may keep that entry.
+fn list(s: &mut Script, facts: Vec<Fact>) -> u64 {
+    s.call(Call::Ask(ReadDir { ino: Ino::ROOT, after: Cookie(0), max: 192, attrs: true }.into()));
+    let id = s.told().into_iter().find_map(|told| if let ToNode::Ask { id, .. } = told { Some(id) } else { None });
+    let entry = DirEntry { cookie: Cookie(3), name: name("f"), ino: Ino(5), kind: Kind::File, attr: Some(attr(5)) };
+    let reply = Reply::Done(Answer::Listing { entries: vec![entry], end: true });
+    s.says(ToMount::Answer { id: id.unwrap(), reply, facts });
+    s.valid().unwrap().entry
+}
+
+#[test]
+fn the_kernel_keeps_a_listed_entry_only_under_all_its_copies() {
+    let entry = Object::Entry(Ino::ROOT, name("f"));
+    for missing in [WHOLE, RIGHTS, entry.clone()] {
+        let facts = of_name("f").into_iter().filter(|fact| fact.object != missing).collect();
+        assert_eq!(list(&mut Script::leased(&stat()), facts), 0, "without {missing:?}");
+    }
+    let mut s = Script::leased(&stat());
+    assert!(list(&mut s, of_name("f")) > s.now);
+    s.says(ToMount::Recall(vec![WHOLE, entry.clone()]));
+    assert_eq!((s.forgets(), s.told()), (vec![Forget::Attr(Ino(5)), Forget::Name(Ino::ROOT, name("f"))], vec![]));
+    s.forgot(WHOLE, true);
+    s.forgot(entry, true);
+    assert_eq!(list(&mut s, of_name("f")), 0, "another mount changes names here");
 }
 
 /// The kernel checks by itself who may search a directory. For a file's owner the kernel goes by what it heard last, so

@@ -12,6 +12,29 @@ fn metric(mount: &Mount, name: &str) -> u64 {
 }
 
 #[test]
+fn the_kernel_keeps_the_entries_of_a_listing_until_they_change() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "listed");
+    place.sh("seq 1000 | xargs touch; baton put . $T");
+    let mount = Mount::start_with(cluster.address(cluster.leader()), &["--metrics", "127.0.0.1:0"]);
+    let other = cluster.mount();
+    let (here, there) = (mount.dir().join("listed"), other.dir().join("listed"));
+    eventually_ok(TRIES_FOR, || {
+        let before = metric(&mount, "call_seconds_count");
+        assert_eq!(sh(&here, "ls -l | grep -c ^-"), "1000\n");
+        let calls = metric(&mount, "call_seconds_count") - before;
+        (1..200).contains(&calls).then_some(()).ok_or(format!("ls -l makes few calls, and not {calls}"))
+    });
+    let first = || std::fs::read_dir(&here).unwrap().next().unwrap().unwrap().file_name();
+    let name = first();
+    std::fs::write(there.join(&name), "new").unwrap();
+    assert_eq!(here.join(name).metadata().unwrap().len(), 3);
+    let name = first();
+    std::fs::remove_file(there.join(&name)).unwrap();
+    assert!(!here.join(name).exists());
+}
+
+#[test]
 fn a_directory_larger_than_the_cache_comes_in_bulk() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "many");

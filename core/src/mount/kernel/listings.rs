@@ -1,0 +1,59 @@
+//! # Entries of listings in the kernel
+//!
+//! A program that lists a directory often looks at each entry next. The kernel answers that by itself if it may keep
+//! the names and attributes that came with the listing. It keeps them under the same copies as after a lookup of each
+//! name, and forgets them in the same way. There are three limits:
+//!
+//! * The time is short. A recall has to wait for its end if the kernel had no room for the entry.
+//! * Subdirectories are left out, because a lookup has to find out whether they were moved
+//!   ([`locations`](super::locations)).
+//! * A directory whose names other mounts change is left out. Each change would wait for a notice to the kernel.
+
+use super::owners::let_kernel_keep_name;
+use crate::meta::DirEntry;
+use crate::mount::copies::Copies;
+use crate::types::{Ino, Kind, Object};
+use std::collections::BTreeMap;
+
+/// The time for which the kernel may keep the entries.
+const KEPT_US: u64 = 100_000;
+/// The time after the recall of a name in which its directory is left out.
+const CONTESTED_US: u64 = 5_000_000;
+
+#[derive(Default)]
+pub(super) struct Listings {
+    /// The time of the last recall of a name in each directory.
+    contested: BTreeMap<Ino, u64>,
+}
+
+impl Listings {
+    pub(super) fn recalled(&mut self, object: &Object, now: u64) {
+        if let Object::Entry(dir, _) = object {
+            self.contested.insert(*dir, now);
+        }
+    }
+
+    pub(super) fn sweep(&mut self, now: u64) {
+        self.contested.retain(|_, at| *at + CONTESTED_US > now);
+    }
+
+    /// Returns until when the kernel may keep these entries; 0 unless the mount has copies of them all.
+    pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], copies: &mut Copies, now: u64) -> u64 {
+        if self.contested.contains_key(&dir) {
+            return 0;
+        }
+        let files = entries.iter().filter(|entry| entry.kind != Kind::Directory);
+        let files: Vec<_> = files.map(|entry| (Object::Entry(dir, entry.name.clone()), entry.ino)).collect();
+        let is_covered = |(name, ino): &(Object, Ino)| {
+            [name, &Object::Whole(*ino), &Object::Rights(*ino)].into_iter().all(|object| copies.holds(object))
+        };
+        if !files.iter().all(is_covered) {
+            return 0;
+        }
+        let keep = |(name, ino): &(Object, Ino)| {
+            let until = let_kernel_keep_name(copies, name, *ino, KEPT_US, now);
+            until.min(copies.let_kernel_keep_found(*ino, KEPT_US, now))
+        };
+        files.iter().map(keep).min().unwrap_or(0)
+    }
+}
