@@ -114,7 +114,7 @@ impl Client {
         self.lock().set_caching(caching);
     }
 
-    /// Sets which calls wait until changes are on the disks.
+    /// Sets which calls wait until changes are on the disks. Working ahead has to be chosen before the mount begins.
     pub fn set_durable(&self, durable: Durable) {
         self.lock().set_durable(durable);
     }
@@ -459,6 +459,10 @@ impl Caller for Calls {
 
     fn is_trivial_close(&self, ino: Ino, handle: Handle) -> bool {
         self.0.lock().is_trivial_close(ino, handle)
+    }
+
+    fn writes_through(&self) -> bool {
+        self.0.lock().durable() == Durable::Op
     }
 
     fn mounted(&self, device: OwnedFd, root: Root, expires_names: bool) -> std::io::Result<()> {

@@ -113,6 +113,10 @@ impl MountMachine {
         self.delegations.durable = durable;
     }
 
+    pub fn durable(&self) -> Durable {
+        self.delegations.durable
+    }
+
     /// Whether the nodes have all changes, and nothing is delegated. The mount can then end without harm.
     pub fn is_settled(&self) -> bool {
         self.journal.is_applied() && self.delegations.are_none()

@@ -33,13 +33,15 @@ pub struct Adapter<C: Caller> {
     caller: Arc<C>,
     root: Root,
     expires_names: Arc<AtomicBool>,
+    writes_through: bool,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
 }
 
 impl<C: Caller> Adapter<C> {
     pub fn new(caller: Arc<C>, root: Root) -> Self {
-        Adapter { caller, root, expires_names: Arc::default(), room: Arc::default(), polling: Arc::default() }
+        let (expires_names, room, polling) = Default::default();
+        Adapter { writes_through: caller.writes_through(), caller, root, expires_names, room, polling }
     }
 
     /// Returns a flag that says whether the kernel can revalidate a cached name without dropping it first (Linux 6.2).
@@ -369,6 +371,10 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn fsync(&self, request: &Request, number: INodeNo, _fh: FileHandle, _datasync: bool, reply: ReplyEmpty) {
+        if self.writes_through {
+            // The kernel takes this for success, and asks no more. It locks the file against all writers while it asks.
+            return reply.error(fuser::Errno::ENOSYS);
+        }
         self.carry(request, Ok(Call::Sync { ino: self.root.ino(number) }), reply, answer::empty);
     }
 

@@ -70,6 +70,11 @@ pub trait Caller: Send + Sync + 'static {
         false
     }
 
+    /// Whether every change is durable when its call ends. Asked once, when the mount begins.
+    fn writes_through(&self) -> bool {
+        false
+    }
+
     /// Takes the device for notices to the kernel, before the first call. `expires_names` says whether this kernel can
     /// revalidate a cached name without dropping it first.
     fn mounted(&self, _device: OwnedFd, _root: Root, _expires_names: bool) -> std::io::Result<()> {
