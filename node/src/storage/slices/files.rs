@@ -4,7 +4,9 @@ use super::error::SliceError;
 use super::location::ALIGN;
 use crate::storage::sync_folder;
 use crate::unpoisoned::unpoisoned;
+use rustix::buffer::spare_capacity;
 use rustix::fs::{FallocateFlags, fallocate};
+use rustix::io::{pread, retry_on_intr};
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
@@ -99,17 +101,14 @@ impl Open {
 
 /// Reads `len` bytes, or fewer if the file ends before that.
 pub(super) fn read_up_to(file: &File, len: usize, offset: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; len];
-    let mut read = 0;
-    while read < len {
-        match file.read_at(&mut bytes[read..], offset + read as u64) {
-            Ok(0) => break,
-            Ok(more) => read += more,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
+    let mut bytes = Vec::with_capacity(len);
+    while bytes.len() < len {
+        let at = offset + bytes.len() as u64;
+        if retry_on_intr(|| pread(file, spare_capacity(&mut bytes), at))? == 0 {
+            break;
         }
     }
-    bytes.truncate(read);
+    bytes.truncate(len);
     Ok(bytes)
 }
 
