@@ -139,6 +139,7 @@ fn a_step_that_is_overtaken_does_not_make_a_later_one_overwrite_a_change() {
         world.lock().written.insert(format!("{side:?}"));
     }
     engine.changed_here(b"e").unwrap();
+    engine.work().unwrap();
     finish(&world, engine, 0);
 }
 
