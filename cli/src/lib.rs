@@ -15,6 +15,8 @@ mod jobs;
 mod local_link;
 mod local_network;
 mod log;
+#[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
+mod memcpy;
 mod metrics;
 mod names;
 mod pattern;
@@ -107,6 +109,10 @@ pub fn main() -> ExitCode {
 }
 
 fn run(Cli { command, told }: Cli) -> Result<(), Failure> {
+    #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
+    if matches!(command, Command::Node(_) | Command::Mount(_)) {
+        memcpy::restart_if_slow();
+    }
     match &command {
         Command::Mount(mount) => log::start(mount.log.as_deref(), true)?,
         command => log::start(None, matches!(command, Command::Up(_) | Command::Node(_) | Command::Guard(_)))?,
