@@ -5,7 +5,7 @@
 
 use super::credentials::Credentials;
 use super::transport::{Io, READ_AHEAD};
-use super::watched::{Limits, Watched};
+use super::watched::{Limits, TLS_BUFFER, Watched};
 use crate::keys::public_key_in;
 use baton_core::types::PublicKey;
 use std::collections::VecDeque;
@@ -115,7 +115,8 @@ async fn handshake(mut stream: TcpStream, limits: Limits, tls: Option<TlsAccepto
         stream.write_all(b"this node runs with --plaintext\n").await?;
         return Err(io::Error::new(io::ErrorKind::InvalidData, "this node runs with --plaintext"));
     };
-    let stream = tls.accept(BufReader::with_capacity(READ_AHEAD, Watched::new(stream, limits)?)).await?;
+    let mut stream = tls.accept(BufReader::with_capacity(READ_AHEAD, Watched::new(stream, limits)?)).await?;
+    stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER));
     let key = stream.get_ref().1.peer_certificates().and_then(|keys| public_key_in(keys.first()?));
     Ok(Arrival { proof: Proof::Key(key.ok_or(io::ErrorKind::InvalidData)?), stream: Box::new(stream) })
 }

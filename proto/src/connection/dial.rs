@@ -3,7 +3,7 @@
 use super::credentials::Credentials;
 use super::socket::{is_socket, shortened};
 use super::transport::{Io, READ_AHEAD, endpoint};
-use super::watched::{Limits, Watched};
+use super::watched::{Limits, TLS_BUFFER, Watched};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use std::error::Error;
@@ -101,7 +101,9 @@ impl Connector {
         let (tls, name) = keys.connector();
         let shaken =
             within(self.limits.patience, tls.connect(name, BufReader::with_capacity(READ_AHEAD, stream))).await?;
-        Ok(Box::new(shaken.map_err(|error| self.explained(error))?))
+        let mut stream = shaken.map_err(|error| self.explained(error))?;
+        stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER));
+        Ok(Box::new(stream))
     }
 
     fn explained(&self, error: io::Error) -> StdError {

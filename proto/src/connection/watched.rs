@@ -22,9 +22,11 @@ use tokio::time::{Instant, Sleep, sleep};
 
 /// The largest frame of HTTP/2. Each frame costs a system call on both sides, and the default is 16 KiB.
 pub(super) const FRAME: u32 = 256 << 10;
+/// The most bytes that TLS encrypts before it writes them: one frame with its header.
+pub(super) const TLS_BUFFER: usize = FRAME as usize + 1024;
 /// The most bytes that can precede a ping if the socket was full when the ping was due: one frame of HTTP/2, and the
 /// buffer of TLS.
-const BEFORE_PING: u64 = FRAME as u64 + 65 * 1024;
+const BEFORE_PING: u64 = FRAME as u64 + TLS_BUFFER as u64 + 1024;
 
 /// The time limits after which a connection counts as lost.
 #[derive(Clone, Copy, Debug)]
