@@ -17,6 +17,9 @@ use std::collections::BTreeMap;
 
 /// The time for which the kernel may keep the entries.
 const KEPT_US: u64 = 100_000;
+/// The kernel counts that time from when the program gets a processor again, which may be late on a busy computer. So a
+/// recall sends notices for this long.
+const NOTIFIED_US: u64 = 300_000;
 /// The time after the recall of a name in which its directory is left out.
 const CONTESTED_US: u64 = 5_000_000;
 
@@ -51,8 +54,9 @@ impl Listings {
             return 0;
         }
         let keep = |(name, ino): &(Object, Ino)| {
-            let until = let_kernel_keep_name(copies, name, *ino, KEPT_US, now);
-            until.min(copies.let_kernel_keep_found(*ino, KEPT_US, now))
+            let_kernel_keep_name(copies, name, *ino, NOTIFIED_US, now);
+            copies.let_kernel_keep(&Object::Whole(*ino), NOTIFIED_US, now);
+            copies.let_kernel_keep_found(*ino, KEPT_US, now)
         };
         files.iter().map(keep).min().unwrap_or(0)
     }

@@ -201,6 +201,9 @@ fn the_kernel_keeps_a_listed_entry_only_under_all_its_copies() {
     }
     let mut s = Script::leased(&stat());
     assert!(list(&mut s, of_name("f")) > s.now);
+    // The program may have taken the answer late.
+    s.wait(200_000);
+    s.out.clear();
     s.says(ToMount::Recall(vec![WHOLE, entry.clone()]));
     assert_eq!((s.forgets(), s.told()), (vec![Forget::Attr(Ino(5)), Forget::Name(Ino::ROOT, name("f"))], vec![]));
     s.forgot(WHOLE, true);
