@@ -60,7 +60,11 @@ pub(super) struct Locks {
 impl Locks {
     /// Whether a program of this mount may hold a lock on this object.
     pub(super) fn may_hold(&self, ino: Ino) -> bool {
-        self.holders.range((ino, 0, LockKind::Flock)..).next().is_some_and(|(holder, _)| holder.0 == ino)
+        self.on(ino).next().is_some()
+    }
+
+    fn on(&self, ino: Ino) -> impl Iterator<Item = (&Holder, &Held)> {
+        self.holders.range((ino, 0, LockKind::Flock)..).take_while(move |((on, ..), _)| *on == ino)
     }
 
     /// Returns the outcome of a call that needs no node: it gives back a lock where none was taken, or relies on lost
@@ -111,8 +115,7 @@ impl Locks {
     /// Notes that the last copy of an open file was closed. `is_open` says whether the object is open through another
     /// one. Returns the calls that the mount makes now.
     pub(super) fn released(&mut self, handle: Handle, ino: Ino, is_open: bool) -> Vec<Call> {
-        let on_this = self.holders.range((ino, 0, LockKind::Flock)..).take_while(|((on, ..), _)| *on == ino);
-        let through = on_this.filter(|(_, held)| held.through == handle);
+        let through = self.on(ino).filter(|(_, held)| held.through == handle);
         let ended: Vec<Holder> = through.map(|(holder, _)| *holder).collect();
         for holder in &ended {
             self.holders.remove(holder);
