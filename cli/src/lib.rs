@@ -110,7 +110,7 @@ pub fn main() -> ExitCode {
 
 fn run(Cli { command, told }: Cli) -> Result<(), Failure> {
     #[cfg(all(target_arch = "x86_64", target_env = "gnu"))]
-    if matches!(command, Command::Node(_) | Command::Mount(_)) {
+    if matches!(command, Command::Up(_) | Command::Node(_) | Command::Mount(_)) {
         memcpy::restart_if_slow();
     }
     match &command {
