@@ -12,14 +12,14 @@ use super::aside::Authors;
 use super::hands::{Done, Sides, trouble};
 use super::location::errno;
 use super::pass::{End, Pass};
-use super::plan::{Below, Pair, Planner, Side, States, Step, Thing, Way};
+use super::plan::{Below, Pair, Planner, Side, States, Step, Thing, Way, topmost};
 use super::report::Report;
 use super::rules::Rules;
 use crate::failure::Failure;
 use crate::interrupt;
 use baton_core::types::Errno;
 use baton_fs_mount::tree::Why;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -45,9 +45,9 @@ pub(super) struct Engine<S> {
     /// Steps that failed or were overtaken, by path: the time of the next attempt, and the number of attempts so far.
     put_off: HashMap<Below, (Instant, u32)>,
     look_again: Vec<(Instant, Below)>,
-    /// Sides that were not listed completely yet. Without a complete list, a missing name does not mean a removal.
+    /// Sides that still need a complete look. Without it, a missing name does not mean a removal.
     unseen: HashSet<Side>,
-    /// Whether a change got no answer in time, and may still happen.
+    /// Whether the cluster has not answered in time. A change may still happen then.
     is_unanswered: bool,
 }
 
@@ -131,6 +131,10 @@ impl<S: Sides> Engine<S> {
             Err(why) => {
                 self.report.trouble(&trouble(path, &why));
                 self.look_after(AGAIN_AFTER, path);
+                self.is_unanswered |= is_passing(&why);
+                if path.is_empty() {
+                    self.unseen.insert(side);
+                }
             }
         }
         Ok(())
@@ -177,11 +181,15 @@ impl<S: Sides> Engine<S> {
         }
         let now = self.sides.now();
         let due = self.look_again.extract_if(.., |(when, _)| *when <= now).map(|(_, path)| path);
-        for path in due.collect::<BTreeSet<Below>>() {
+        for path in topmost(due) {
+            if self.is_unanswered || interrupt::came() {
+                self.look_after(Duration::ZERO, &path);
+                continue;
+            }
             self.look_at(Side::Here, &path, true)?;
             self.look_at(Side::There, &path, true)?;
         }
-        Ok(self.unseen.is_empty())
+        Ok(self.unseen.is_empty() && !self.is_unanswered)
     }
 
     /// Forgets the files that steps have removed or replaced, under all their names. Otherwise such a step would pass
@@ -192,12 +200,19 @@ impl<S: Sides> Engine<S> {
             return Ok(());
         }
         for (side, path, id) in self.states.names_of(&doomed) {
-            // The file is still there if the step did nothing, or if this is another hard link.
-            if !matches!(self.sides.on(side).look(&path), Ok(Some(now)) if now.id == id) {
-                self.states.last.remove(&path);
-                self.states.found(side, &path, BTreeMap::new());
-                self.sides.journal().note(&path, None)?;
-                self.look_after(Duration::ZERO, &path);
+            self.look_after(Duration::ZERO, &path);
+            match self.sides.on(side).look(&path) {
+                // The step did nothing, or this is another hard link.
+                Ok(Some(now)) if now.id == id => {}
+                Err(why) if is_passing(&why) => {
+                    self.is_unanswered = true;
+                    return Ok(());
+                }
+                _ => {
+                    self.states.last.remove(&path);
+                    self.states.found(side, &path, BTreeMap::new());
+                    self.sides.journal().note(&path, None)?;
+                }
             }
         }
         self.sides.journal().forgot_doomed()
@@ -230,8 +245,10 @@ impl<S: Sides> Engine<S> {
         if !self.settle()? || !self.folders_are_there()? {
             return Ok(false);
         }
+        // A step that fails now is left to the next call, however long this one takes.
+        let began = self.sides.now();
         for _ in 0..PASSES {
-            let steps = self.next_steps();
+            let steps = self.next_steps(began);
             if steps.is_empty() || interrupt::came() {
                 break;
             }
@@ -244,12 +261,11 @@ impl<S: Sides> Engine<S> {
         Ok(self.put_off.is_empty())
     }
 
-    fn next_steps(&mut self) -> Vec<Step> {
+    fn next_steps(&mut self, now: Instant) -> Vec<Step> {
         if self.states.are_unchanged() {
             self.put_off.clear();
             return Vec::new();
         }
-        let now = self.sides.now();
         let mut steps = self.states.renames(self.options.way);
         self.leave_put_off(&mut steps, now);
         if steps.is_empty() {

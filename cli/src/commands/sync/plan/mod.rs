@@ -25,7 +25,7 @@ mod steps;
 pub(super) use steps::Planner;
 
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// A path relative to the folder, without a leading slash.
 pub(super) type Below = Vec<u8>;
@@ -260,6 +260,16 @@ pub(super) fn parent(path: &[u8]) -> &[u8] {
 /// Whether one path is below another one.
 pub(super) fn is_below(path: &[u8], folder: &[u8]) -> bool {
     folder.is_empty() || path.strip_prefix(folder).is_some_and(|rest| rest.starts_with(b"/"))
+}
+
+/// Returns the paths that are not below another one of them.
+pub(super) fn topmost(paths: impl Iterator<Item = Below>) -> Vec<Below> {
+    let paths: BTreeSet<Below> = paths.collect();
+    paths.iter().filter(|path| !folders_above(path).any(|folder| paths.contains(folder))).cloned().collect()
+}
+
+fn folders_above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::successors(Some(path), |at| (!at.is_empty()).then(|| parent(at))).skip(1)
 }
 
 /// Removes everything at a path and below it from the map, and returns it.

@@ -1,4 +1,4 @@
-use super::{Below, Body, Pair, Side, States, Step, Thing, Way, parent};
+use super::{Below, Body, Pair, Side, States, Step, Thing, Way, folders_above, parent};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// Plans the steps that follow when all renames are carried out.
@@ -154,9 +154,7 @@ impl Planner<'_> {
                 }
                 Fate::Remove(on) => {
                     let step = Step::Remove { on, path: path.clone() };
-                    let mut above =
-                        std::iter::successors(Some(parent(path)), |at| (!at.is_empty()).then(|| parent(at)));
-                    let makes_room = above.any(|folder| replaced.contains(&(on, folder)));
+                    let makes_room = folders_above(path).any(|folder| replaced.contains(&(on, folder)));
                     if makes_room { cleared.push(step) } else { removed.push(step) }
                 }
                 Fate::Conflict { loser } => {

@@ -143,6 +143,17 @@ fn a_step_that_is_overtaken_does_not_make_a_later_one_overwrite_a_change() {
     finish(&world, engine, 0);
 }
 
+#[test]
+fn a_new_rule_removes_nothing_while_one_side_cannot_be_listed() {
+    let (world, mut engine) = in_step(0);
+    engine.states.found(Side::Here, b"d", BTreeMap::new());
+    world.lock().lives_for = 0;
+    engine.look_at_all(Side::There).unwrap();
+    world.lock().lives_for = usize::MAX;
+    engine.work().unwrap();
+    assert!(world.lock().text(Side::There, b"d/a").is_some());
+}
+
 /// A run that is killed while it records a rename leaves the pair under both names.
 #[test]
 fn a_pair_with_two_names_is_not_removed_from_both_sides() {
