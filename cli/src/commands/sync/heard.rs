@@ -24,17 +24,31 @@ pub(super) enum Heard {
     Over(Failure),
 }
 
-/// Watches a local folder until the returned watcher is dropped.
-pub(super) fn hear_here(folder: &std::path::Path, tell: Sender<Heard>) -> Result<RecommendedWatcher, Failure> {
-    let cannot = |error: notify::Error| {
-        let why = match error.kind {
-            notify::ErrorKind::MaxFilesWatch => "there are more folders than the kernel watches: raise \
-                                                 fs.inotify.max_user_watches (sysctl)"
-                .into(),
-            _ => error.to_string(),
-        };
-        Failure::Failed(format!("cannot watch {}: {why}", folder.display()))
+/// The watch of the local folder, which lasts until it is dropped.
+pub(super) struct Hearing(RecommendedWatcher);
+
+impl Hearing {
+    /// Watches a folder and everything below it. `notify` does that for new folders by itself, but it loses those that
+    /// move meanwhile, and gives up at the first one that is gone.
+    pub(super) fn watch(&mut self, folder: &std::path::Path) -> notify::Result<()> {
+        const TRIES: usize = 10;
+        let mut watch = || self.0.watch(folder, RecursiveMode::Recursive);
+        if (1..TRIES).any(|_| watch().is_ok()) { Ok(()) } else { watch() }
+    }
+}
+
+pub(super) fn not_watched(folder: &std::path::Path, error: &notify::Error) -> String {
+    let why = match error.kind {
+        notify::ErrorKind::MaxFilesWatch => {
+            "there are more folders than the kernel watches: raise fs.inotify.max_user_watches (sysctl)".into()
+        }
+        _ => error.to_string(),
     };
+    format!("cannot watch {}: {why}", folder.display())
+}
+
+pub(super) fn hear_here(folder: &std::path::Path, tell: Sender<Heard>) -> Result<Hearing, Failure> {
+    let cannot = |error| Failure::Failed(not_watched(folder, &error));
     let hear = move |heard: notify::Result<notify::Event>| {
         let heard = match heard {
             Ok(event) if event.need_rescan() => Heard::Everything(Side::Here),
@@ -44,9 +58,11 @@ pub(super) fn hear_here(folder: &std::path::Path, tell: Sender<Heard>) -> Result
         };
         let _ended = tell.send(heard);
     };
-    let mut watcher = notify::recommended_watcher(hear).map_err(cannot)?;
-    watcher.watch(folder, RecursiveMode::Recursive).map_err(cannot)?;
-    Ok(watcher)
+    // Through a link, the changes in a folder would be reported under the link's name only.
+    let config = notify::Config::default().with_follow_symlinks(false);
+    let mut hearing = Hearing(RecommendedWatcher::new(hear, config).map_err(cannot)?);
+    hearing.watch(folder).map_err(cannot)?;
+    Ok(hearing)
 }
 
 /// Watches a folder in the tree for as long as somebody receives the messages. The first one is [`Heard::Everything`]:

@@ -43,6 +43,7 @@ use hands::Hands;
 use heard::Heard;
 use here::Here;
 use journal::{Journal, Whose};
+use news::News;
 use plan::{Side, Way};
 use report::Printed;
 use rules::Rules;
@@ -52,7 +53,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::channel;
 use there::There;
 
 /// Keep a local folder and a folder of the tree in step, both ways, until it is ended
@@ -136,7 +137,7 @@ impl SyncCommand {
         let dir = self.folder(&connected, &path)?;
         let (tell, heard) = channel();
         // Both sides are watched before they are looked at, so no change in between is missed.
-        let _hearing = if self.runs_on() { Some(heard::hear_here(&root, tell.clone())?) } else { None };
+        let hearing = if self.runs_on() { Some(heard::hear_here(&root, tell.clone())?) } else { None };
         let there = bytes(&path);
         heard::hear_there(connected.addresses.clone(), there.clone(), connected.name.clone(), tell)?;
         let id = here::identity(&about);
@@ -151,7 +152,7 @@ impl SyncCommand {
         let options = Options { rules, way: self.way(), is_dry: self.dry_run, ids: (id, dir.0) };
         let hands = Hands { here: Here::new(root), there: There::new(connected, path), journal };
         let mut engine = Engine::new(hands, past.last, options, Box::new(Printed::new(self.json, self.is_share)));
-        let outcome = self.keep_in_step(&mut engine, &heard);
+        let outcome = self.keep_in_step(&mut engine, News { heard, hearing, excluded: &self.exclude });
         news::keep_late(&mut engine, true)?;
         outcome
     }
@@ -181,11 +182,11 @@ impl SyncCommand {
         Ok(names::data_folder().ok_or_else(no_home)?.join("sync").join(format!("{:08x}", crc32c::crc32c(&of))))
     }
 
-    fn keep_in_step(&self, engine: &mut Engine<Hands>, heard: &Receiver<Heard>) -> Result<(), Failure> {
+    fn keep_in_step(&self, engine: &mut Engine<Hands>, mut news: News<'_>) -> Result<(), Failure> {
         // The first message from the cluster says that all later changes will be reported.
         let mut everything = HashSet::new();
         while !everything.contains(&Side::There) {
-            match heard.recv() {
+            match news.heard.recv() {
                 Ok(Heard::Everything(side)) => _ = everything.insert(side),
                 Ok(Heard::Over(failure)) => return Err(failure),
                 Ok(_) => {}
@@ -217,7 +218,7 @@ impl SyncCommand {
                     false => say!("in step; Ctrl-C ends it"),
                 }
             }
-            while !news::take_in(engine, heard, &self.exclude)? && !engine.is_due() {
+            while !news.take_in(engine)? && !engine.is_due() {
                 if interrupt::came() {
                     return Ok(());
                 }

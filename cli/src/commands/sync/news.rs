@@ -2,8 +2,8 @@
 
 use super::engine::Engine;
 use super::hands::{Hands, trouble};
-use super::heard::Heard;
-use super::plan::{Below, Side};
+use super::heard::{Heard, Hearing, not_watched};
+use super::plan::{Below, Side, topmost};
 use super::rules::{self, Rules};
 use crate::failure::Failure;
 use crate::say::complain;
@@ -11,7 +11,6 @@ use baton_core::meta::changes::{Event, What};
 use baton_core::types::Kind;
 use baton_fs_mount::tree::is_part;
 use std::collections::HashSet;
-use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -20,26 +19,51 @@ const QUIET: Duration = Duration::from_millis(50);
 /// The longest wait for the end of such a series.
 const PATIENCE: Duration = Duration::from_millis(300);
 
-/// Waits for changes and looks at the changed paths. Returns whether there were any.
-pub(super) fn take_in(
-    engine: &mut Engine<Hands>,
-    heard: &Receiver<Heard>,
-    excluded: &[String],
-) -> Result<bool, Failure> {
-    let (mut here, mut there, mut everything) = (HashSet::new(), Vec::new(), HashSet::new());
-    for heard in wait(heard)? {
-        match heard {
-            Heard::Here(paths) => here.extend(paths),
-            Heard::There { event, by } => there.push((event, by)),
-            Heard::Everything(side) => _ = everything.insert(side),
-            Heard::Over(failure) => return Err(failure),
+pub(super) struct News<'c> {
+    pub(super) heard: Receiver<Heard>,
+    pub(super) hearing: Option<Hearing>,
+    /// The patterns of `--exclude`.
+    pub(super) excluded: &'c [String],
+}
+
+impl News<'_> {
+    /// Waits for changes and looks at the changed paths. Returns whether there were any.
+    pub(super) fn take_in(&mut self, engine: &mut Engine<Hands>) -> Result<bool, Failure> {
+        let (mut here, mut there, mut everything) = (HashSet::new(), Vec::new(), HashSet::new());
+        for heard in wait(&self.heard)? {
+            match heard {
+                Heard::Here(paths) => here.extend(paths),
+                Heard::There { event, by } => there.push((event, by)),
+                Heard::Everything(side) => _ = everything.insert(side),
+                Heard::Over(failure) => return Err(failure),
+            }
         }
+
+        everything.iter().try_for_each(|side| engine.look_at_all(*side))?;
+        let paths = here.iter().filter_map(|path| engine.sides.here.below(path));
+        for path in topmost(paths.filter(|path| !path.is_empty() && !is_part(path))) {
+            self.happened_here(engine, &path)?;
+        }
+        there.iter().try_for_each(|(event, by)| happened_there(engine, event, by))?;
+        Ok(keep_late(engine, false)? || !(here.is_empty() && there.is_empty() && everything.is_empty()))
     }
 
-    everything.iter().try_for_each(|side| engine.look_at_all(*side))?;
-    here.iter().try_for_each(|path| happened_here(engine, path, excluded))?;
-    there.iter().try_for_each(|(event, by)| happened_there(engine, event, by))?;
-    Ok(keep_late(engine, false)? || !(here.is_empty() && there.is_empty() && everything.is_empty()))
+    fn happened_here(&mut self, engine: &mut Engine<Hands>, path: &[u8]) -> Result<(), Failure> {
+        if path == rules::FILE.as_bytes() {
+            engine.options.rules = Rules::read(&engine.sides.here.root, self.excluded)?;
+            engine.look_at_all(Side::Here)?;
+            engine.look_at_all(Side::There)?;
+        }
+        let at = engine.sides.here.at(path);
+        let is_folder = || at.symlink_metadata().is_ok_and(|about| about.is_dir());
+        if let Some(hearing) = self.hearing.as_mut().filter(|_| is_folder())
+            && let Err(error) = hearing.watch(&at)
+            && is_folder()
+        {
+            engine.report.trouble(&not_watched(&at, &error));
+        }
+        engine.changed_here(path)
+    }
 }
 
 /// Waits for the next changes. Returns none if nothing happened for a while.
@@ -64,18 +88,6 @@ fn wait(heard: &Receiver<Heard>) -> Result<Vec<Heard>, Failure> {
             return Ok(all);
         }
     }
-}
-
-fn happened_here(engine: &mut Engine<Hands>, path: &Path, excluded: &[String]) -> Result<(), Failure> {
-    let Some(path) = engine.sides.here.below(path).filter(|path| !path.is_empty() && !is_part(path)) else {
-        return Ok(());
-    };
-    if path == rules::FILE.as_bytes() {
-        engine.options.rules = Rules::read(&engine.sides.here.root, excluded)?;
-        engine.look_at_all(Side::Here)?;
-        engine.look_at_all(Side::There)?;
-    }
-    engine.changed_here(&path)
 }
 
 fn happened_there(engine: &mut Engine<Hands>, event: &Event, by: &str) -> Result<(), Failure> {

@@ -192,6 +192,15 @@ fn changes_made_while_it_did_not_run_follow_and_none_is_lost() {
 }
 
 #[test]
+fn a_change_is_heard_of_in_a_folder_that_links_lead_to() {
+    let kept = Kept::new();
+    sh(&kept.here, "for n in $(seq 12); do mkdir real$n; ln -s real$n link$n; done");
+    let _sync = kept.start(&[]);
+    sh(&kept.here, "for n in $(seq 12); do echo new > real$n/f; done");
+    eventually_ok(SOON, || kept.are_same());
+}
+
+#[test]
 fn a_folder_that_is_gone_empties_nothing() {
     let kept = Kept::new();
     sh(&kept.here, "echo 1 > a");
@@ -409,5 +418,7 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
     sync.signal(Signal::TERM);
     assert!(sync.wait_for_end(SOON).success(), "{}", sync.said());
     let again = kept.once(&[]);
-    assert_eq!(again, "", "it stays the same");
+    // The end may have saved a late write on one side.
+    assert!(again.lines().count() <= programs.late.len(), "it stays the same: {again}");
+    assert_eq!(kept.are_same(), Ok(()));
 }
