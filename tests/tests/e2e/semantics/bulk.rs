@@ -1,7 +1,7 @@
 //! Programs that look at many files ask few questions, and see nothing old.
 
 use super::caches::sum_without;
-use baton_tests::harness::{Cluster, Delay, Mount, Place, eventually_ok, sh};
+use baton_tests::harness::{Cluster, Delay, Mount, Place, eventually_ok, number_from_env, sh};
 use std::time::{Duration, Instant};
 
 /// On a busy machine a lease may run out in the middle of a look. So new mounts try again, for this long.
@@ -32,6 +32,33 @@ fn the_kernel_keeps_the_entries_of_a_listing_until_they_change() {
     let name = first();
     std::fs::remove_file(there.join(&name)).unwrap();
     assert!(!here.join(name).exists());
+}
+
+/// `BATON_READERS=30` has more mounts read.
+#[test]
+fn a_change_of_one_listed_file_costs_each_mount_one_recall() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "shared");
+    place.sh("seq 100 | xargs touch; baton put . $T");
+    let start = |_| Mount::start_with(&cluster.addresses(), &["--metrics", "127.0.0.1:0"]);
+    let readers: Vec<Mount> = (0..number_from_env("BATON_READERS", 4)).map(start).collect();
+    let recalls = || readers.iter().map(|mount| metric(mount, "recalled_total"));
+    let all_see = |changed: usize| {
+        for mount in &readers {
+            assert_eq!(sh(mount.dir(), "find shared -type f -size +0").lines().count(), changed);
+        }
+    };
+    let (writer, mut changed) = (cluster.mount(), 0);
+    eventually_ok(TRIES_FOR, || {
+        all_see(changed);
+        changed += 1;
+        let (before, began) = (Vec::from_iter(recalls()), Instant::now());
+        std::fs::write(writer.path(&format!("shared/{changed}")), "new").unwrap();
+        println!("the change took {:?}", began.elapsed());
+        let got = Vec::from_iter(recalls().zip(before).map(|(now, before)| now - before));
+        all_see(changed);
+        got.iter().all(|got| *got == 1).then_some(()).ok_or(format!("each mount gets one recall, and not {got:?}"))
+    });
 }
 
 #[test]

@@ -8,3 +8,4 @@ mod histories;
 mod locks;
 mod posix_suites;
 mod programs;
+mod recovery;

@@ -292,7 +292,7 @@ fn postgresql_keeps_what_it_committed() {
     assert!(moved > 0 && kept.is_some_and(|kept| (moved..=moved + 4).contains(&kept)), "{moved} moved, then {found}");
 }
 
-const NO_TEMPLATES: &str = "
+pub(super) const NO_TEMPLATES: &str = "
 update pg_database set datistemplate = false
 drop database template0
 drop database template1
@@ -314,7 +314,7 @@ commit;
 ";
 
 /// Returns the folder of PostgreSQL's own programs: Debian keeps the server's out of `PATH`.
-fn postgresql() -> Option<PathBuf> {
+pub(super) fn postgresql() -> Option<PathBuf> {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let of_debian =
         versions.map(|version| version.path().join("bin")).find(|programs| programs.join("initdb").is_file());
