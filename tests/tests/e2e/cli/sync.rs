@@ -11,7 +11,7 @@ use baton_tests::harness::{
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{File, FileType, OpenOptions};
+use std::fs::{FileType, OpenOptions};
 use std::io::{Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -260,8 +260,6 @@ struct Programs {
     dice: Dice,
     /// Texts that were written, and neither overwritten nor removed again, each with the path that it was written to.
     written: BTreeMap<String, PathBuf>,
-    /// Files that a program replaced or removed, and that were others than it had just seen.
-    unseen: usize,
     /// Texts that were written to a file that had lost its name since the `open`.
     late: Vec<String>,
 }
@@ -286,16 +284,15 @@ impl Programs {
             }
             5 | 6 => _ = std::fs::create_dir(name),
             7 | 8 if any != name => {
-                println!("{number}: renames {} to {}", any.display(), name.display());
-                self.replaces(&name, |is_there| {
-                    let how = if is_there { RenameFlags::empty() } else { RenameFlags::NOREPLACE };
-                    Ok(renameat_with(CWD, &any, CWD, &name, how)?)
-                });
+                let replaces = any.is_file() && name.is_file();
+                let how = if replaces { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };
+                let outcome = renameat_with(CWD, &any, CWD, &name, how);
+                println!("{number}: renames {} to {}: {outcome:?}", any.display(), name.display());
+                if replaces && outcome.is_ok() {
+                    self.remove(side, &any, number);
+                }
             }
-            9 if any.is_file() => {
-                println!("{number}: removes {}", any.display());
-                self.replaces(&any, |is_there| if is_there { std::fs::remove_file(&any) } else { Ok(()) });
-            }
+            9 if any.is_file() => self.remove(side, &any, number),
             _ => {}
         }
     }
@@ -308,25 +305,15 @@ impl Programs {
         }
     }
 
-    /// Does something by which the file of this name is gone, if there is one. If there is none, `work` must
-    /// destroy nothing: `baton sync` may put a file there in the next moment, whose text would count as lost.
-    fn replaces(&mut self, name: &Path, work: impl FnOnce(bool) -> std::io::Result<()>) {
-        let old = File::open(name);
-        if let Err(why) = work(old.is_ok()) {
-            return println!("not done: {why}");
-        }
-        let Ok(mut old) = old else { return };
-        match old.metadata() {
-            Ok(about) if about.is_dir() => {}
-            Ok(about) if about.nlink() == 0 => {
-                let mut text = String::new();
-                old.read_to_string(&mut text).unwrap();
-                println!("it had {text:?}");
-                self.written.remove(&text);
-            }
-            // `baton sync` had put another one there.
-            Ok(_) | Err(_) => self.unseen += 1,
-        }
+    /// Moves a file out of the folder, and reads it there. After a plain removal nobody could tell which text is gone:
+    /// `baton sync` may have put another file in its place just before.
+    fn remove(&mut self, side: &Path, path: &Path, number: usize) {
+        let outside = side.with_extension(number.to_string());
+        let outcome = std::fs::rename(path, &outside);
+        let texts = texts_in(&outside);
+        println!("{number}: removes {} with {texts:?}: {outcome:?}", path.display());
+        self.written.retain(|text, _| !texts.contains(text));
+        let _gone = std::fs::remove_file(outside);
     }
 }
 
@@ -352,6 +339,10 @@ fn somewhere_below(folder: &Path, dice: &mut Dice, is_wanted: fn(&FileType) -> b
     }
 }
 
+fn texts_in(path: &Path) -> BTreeSet<String> {
+    listed_paths(path).iter().filter_map(|path| std::fs::read_to_string(path).ok()).collect()
+}
+
 fn listed_paths(folder: &Path) -> Vec<PathBuf> {
     let mut found = vec![folder.to_owned()];
     let mut at = 0;
@@ -370,7 +361,7 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
     const CUT: Duration = Duration::from_secs(4);
     let mut kept = Kept::apart();
     let dice = Dice::new(number_from_env("BATON_SYNC_SEED", 1));
-    let mut programs = Programs { dice, written: BTreeMap::new(), unseen: 0, late: Vec::new() };
+    let mut programs = Programs { dice, written: BTreeMap::new(), late: Vec::new() };
     let mut sync = kept.start(&[]);
     let mut killed = None;
     for number in (0..1_000).step_by(sized(2, 1)) {
@@ -393,6 +384,7 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
             }
             500 | 900 => {
                 sync.kill();
+                println!("the killed run said:\n{}", sync.said());
                 programs.sync_was_killed();
                 kept.heal();
                 sync = kept.begin(&[]);
@@ -402,18 +394,11 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
     }
     eventually_ok(Duration::from_secs(60), || {
         kept.are_same()?;
-        let all: BTreeSet<String> =
-            listed_paths(&kept.here).iter().filter_map(|path| std::fs::read_to_string(path).ok()).collect();
+        let all = texts_in(&kept.here);
         let lost: Vec<_> = programs.written.iter().filter(|(text, _)| !all.contains(*text)).collect();
-        let is_all = lost.len() <= programs.unseen;
-        is_all.then_some(()).ok_or_else(|| format!("nothing is lost, and not {lost:?} of\n{all:#?}\n{}", sync.said()))
+        lost.is_empty().then_some(()).ok_or_else(|| format!("nothing is lost, and not {lost:?}\n{}", sync.said()))
     });
-    println!(
-        "{} texts are there, {} replaced unseen, {} late",
-        programs.written.len(),
-        programs.unseen,
-        programs.late.len()
-    );
+    println!("{} texts are there, and {} were late", programs.written.len(), programs.late.len());
     assert!(programs.written.len() > 20, "{:?}", programs.written);
     sync.signal(Signal::TERM);
     assert!(sync.wait_for_end(SOON).success(), "{}", sync.said());
