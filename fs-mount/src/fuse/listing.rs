@@ -26,7 +26,7 @@ pub(super) trait Page: Refuse {
     const ATTRS: bool;
     /// The number of entries that fit, roughly: the C library reads 32 KiB at once.
     const ROOM: u32;
-    /// Adds an entry, which the kernel may keep for this long. Returns true if the reply was full .
+    /// Adds an entry, which the kernel may keep for this long. Returns true if the reply was full.
     fn is_full_for(&mut self, entry: &DirEntry, kept: Duration) -> Result<bool, Errno>;
     fn send(self);
 }

@@ -1,8 +1,9 @@
 //! Carries out steps. If somebody changed the same thing since the last look, a step does nothing, and is planned anew.
 
 use super::here::Here;
+use super::hidden::staged;
 use super::journal::Journal;
-use super::location::{Location, Names, Outcome, Overtaken, errno, staged};
+use super::location::{Location, Names, Outcome, Overtaken, errno};
 use super::plan::{Below, Body, Pair, Side, States, Step, Thing};
 use super::there::There;
 use crate::commands::files::many;

@@ -1,8 +1,9 @@
 //! The local folder.
 
 use super::aside::names_beside;
+use super::hidden::{Hidden, last_of, staged};
 use super::late::Late;
-use super::location::{Hidden, Location, errno, last_of, staged};
+use super::location::{Location, errno};
 use super::plan::{Below, Body, Side, Thing};
 use super::rules::Rules;
 use baton_core::meta::ops::RenameHow;

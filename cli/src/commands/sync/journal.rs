@@ -9,7 +9,7 @@
 //! The file also says what a run had begun: the things that it hid ([`Hidden`]), and its session with the cluster. If
 //! the run was killed, the next one settles those things and ends the session.
 
-use super::location::Hidden;
+use super::hidden::Hidden;
 use super::plan::{Below, Pair, Side};
 use crate::failure::Failure;
 use crate::poison::unpoisoned;

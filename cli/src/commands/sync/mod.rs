@@ -14,6 +14,7 @@ mod engine;
 mod hands;
 mod heard;
 mod here;
+mod hidden;
 mod journal;
 mod late;
 mod location;

@@ -2,9 +2,10 @@
 
 use super::aside::names_beside;
 use super::here::Here;
+use super::hidden::{Hidden, in_folder, staged};
 use super::journal::Session;
 use super::late::{HELD_FOR, HELD_MAX};
-use super::location::{Hidden, Location, Outcome, Overtaken, errno, in_folder, staged};
+use super::location::{Location, Outcome, Overtaken, errno};
 use super::plan::{Below, Body, Side, Thing, parent, take_all};
 use super::rules::Rules;
 use crate::cluster::Connected;

@@ -2,8 +2,9 @@
 
 use super::world::{World, show};
 use crate::commands::sync::hands::{Brought, Sides};
+use crate::commands::sync::hidden::{Hidden, last_of, staged};
 use crate::commands::sync::journal::Journal;
-use crate::commands::sync::location::{Hidden, Location, Outcome, Overtaken, last_of, staged};
+use crate::commands::sync::location::{Location, Outcome, Overtaken};
 use crate::commands::sync::plan::{Below, Body, Side, States, Step, Thing, parent};
 use crate::commands::sync::report::Report;
 use crate::commands::sync::rules::Rules;
