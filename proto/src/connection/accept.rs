@@ -4,18 +4,19 @@
 //! is given up: an honest client is done after one round trip.
 
 use super::credentials::Credentials;
-use super::transport::{Io, READ_AHEAD};
-use super::watched::{Limits, TLS_BUFFER, Watched};
-use crate::keys::public_key_in;
+use super::tls;
+use super::transport::Io;
+use super::watched::{Limits, Watched};
 use baton_core::types::PublicKey;
+use rustls::ServerConfig;
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::task::JoinHandle;
-use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 
 const HANDSHAKES_MAX: usize = 256;
@@ -85,7 +86,7 @@ async fn at_socket(socket: UnixListener, tell: Sender<Attempt>) {
     }
 }
 
-async fn at_port(port: TcpListener, limits: Limits, tls: Option<TlsAcceptor>, tell: Sender<Attempt>) {
+async fn at_port(port: TcpListener, limits: Limits, tls: Option<Arc<ServerConfig>>, tell: Sender<Attempt>) {
     let mut under_way = VecDeque::<JoinHandle<()>>::new();
     while let Some((stream, from)) = next(|| port.accept(), &tell).await {
         under_way.retain(|handshake| !handshake.is_finished());
@@ -103,7 +104,7 @@ async fn at_port(port: TcpListener, limits: Limits, tls: Option<TlsAcceptor>, te
     }
 }
 
-async fn handshake(mut stream: TcpStream, limits: Limits, tls: Option<TlsAcceptor>) -> io::Result<Arrival> {
+async fn handshake(mut stream: TcpStream, limits: Limits, tls: Option<Arc<ServerConfig>>) -> io::Result<Arrival> {
     let mut first = [0];
     stream.peek(&mut first).await?;
     if first != [TLS_HANDSHAKE] {
@@ -115,8 +116,6 @@ async fn handshake(mut stream: TcpStream, limits: Limits, tls: Option<TlsAccepto
         stream.write_all(b"this node runs with --plaintext\n").await?;
         return Err(io::Error::new(io::ErrorKind::InvalidData, "this node runs with --plaintext"));
     };
-    let mut stream = tls.accept(BufReader::with_capacity(READ_AHEAD, Watched::new(stream, limits)?)).await?;
-    stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER));
-    let key = stream.get_ref().1.peer_certificates().and_then(|keys| public_key_in(keys.first()?));
-    Ok(Arrival { proof: Proof::Key(key.ok_or(io::ErrorKind::InvalidData)?), stream: Box::new(stream) })
+    let (key, stream) = tls::accept(Watched::new(stream, limits)?, tls).await?;
+    Ok(Arrival { proof: Proof::Key(key), stream: Box::new(stream) })
 }

@@ -2,15 +2,15 @@
 
 use super::credentials::Credentials;
 use super::socket::{is_socket, shortened};
-use super::transport::{Io, READ_AHEAD, endpoint};
-use super::watched::{Limits, TLS_BUFFER, Watched};
+use super::tls;
+use super::transport::{Io, endpoint};
+use super::watched::{Limits, Watched};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::BufReader;
 use tokio::net::UnixStream;
 use tonic::codegen::{BoxFuture, Service, StdError, http::Uri};
 use tonic::transport::Channel;
@@ -98,12 +98,8 @@ impl Connector {
                  (--plaintext if the nodes run with that)",
             ));
         };
-        let (tls, name) = keys.connector();
-        let shaken =
-            within(self.limits.patience, tls.connect(name, BufReader::with_capacity(READ_AHEAD, stream))).await?;
-        let mut stream = shaken.map_err(|error| self.explained(error))?;
-        stream.get_mut().1.set_buffer_limit(Some(TLS_BUFFER));
-        Ok(Box::new(stream))
+        let shaken = within(self.limits.patience, tls::connect(stream, keys)).await?;
+        Ok(Box::new(shaken.map_err(|error| self.explained(error))?))
     }
 
     fn explained(&self, error: io::Error) -> StdError {

@@ -10,10 +10,8 @@ use tonic::transport::{Endpoint, Error, Server};
 const WINDOW: u32 = 8 << 20;
 /// Disables the transport's own timeout, which counts from the moment at which the ping was sent.
 const NEVER: Duration = Duration::from_secs(86_400 * 365);
-/// The buffer below TLS, which by itself would read 4 KiB with each system call.
-pub(super) const READ_AHEAD: usize = 64 << 10;
 
-pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 

@@ -1,4 +1,4 @@
-//! Mutual TLS 1.3 with raw public keys (RFC 7250): there are no certificates, and so no names and no dates.
+//! The settings for raw public keys (RFC 7250): there are no certificates, and so no names and no dates.
 //!
 //! A client accepts only a node that signs with one of the cluster's keys. A node accepts a signature by any key, and
 //! then looks that key up. Sessions are never resumed, so each connection proves its key anew.
@@ -20,7 +20,6 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme,
 };
 use std::sync::{Arc, LazyLock};
-use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 #[allow(deprecated, reason = "ring has no post-quantum key exchange; SECURITY.md says so")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
@@ -32,9 +31,9 @@ static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
 
 /// One side's own keys and the cluster's public keys, the newest last.
 #[derive(Debug)]
-pub(super) struct Keyring {
+pub(crate) struct Keyring {
     own: Vec<Pair>,
-    pub(super) cluster: Vec<PublicKey>,
+    pub(crate) cluster: Vec<PublicKey>,
     hints: Vec<DistinguishedName>,
 }
 
@@ -43,11 +42,11 @@ fn hint(key: &PublicKey) -> DistinguishedName {
 }
 
 impl Keyring {
-    pub(super) fn new(own: Vec<Pair>, cluster: Vec<PublicKey>) -> Arc<Keyring> {
+    pub(crate) fn new(own: Vec<Pair>, cluster: Vec<PublicKey>) -> Arc<Keyring> {
         Arc::new(Keyring { own, hints: cluster.iter().map(hint).collect(), cluster })
     }
 
-    pub(super) fn connector(self: Arc<Self>) -> (TlsConnector, ServerName<'static>) {
+    pub(super) fn connector(self: Arc<Self>) -> (Arc<ClientConfig>, ServerName<'static>) {
         let name = self.cluster.iter().map(|key| fingerprint(key) + ".").collect::<String>() + "baton";
         let mut config = ClientConfig::builder_with_provider(PROVIDER.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
@@ -56,17 +55,19 @@ impl Keyring {
             .with_custom_certificate_verifier(self.clone())
             .with_client_cert_resolver(self);
         config.resumption = Resumption::disabled();
-        (Arc::new(config).into(), name.try_into().expect("two fingerprints make a DNS name"))
+        config.enable_secret_extraction = true;
+        (Arc::new(config), name.try_into().expect("two fingerprints make a DNS name"))
     }
 
-    pub(super) fn acceptor(self: Arc<Self>) -> TlsAcceptor {
+    pub(crate) fn acceptor(self: Arc<Self>) -> Arc<ServerConfig> {
         let mut config = ServerConfig::builder_with_provider(PROVIDER.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("the cipher suite is one of TLS 1.3")
             .with_client_cert_verifier(self.clone())
             .with_cert_resolver(self);
         config.send_tls13_tickets = 0;
-        Arc::new(config).into()
+        config.enable_secret_extraction = true;
+        Arc::new(config)
     }
 
     /// Returns the newest own key that the other side has named, or else any.
@@ -160,16 +161,15 @@ impl ClientCertVerifier for Keyring {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connection::tls::{accept, connect};
     use crate::keys::Secret;
 
     /// Returns the key that the node has seen, if both sides finish the handshake.
     async fn shake(client: &[Pair], node: &[Pair]) -> Option<PublicKey> {
         let ring = |own: &[Pair]| Keyring::new(own.to_vec(), own.iter().map(|pair| pair.public).collect());
-        let ((near, far), (connector, name)) = (tokio::io::duplex(1 << 16), ring(client).connector());
-        let (near, far) = tokio::join!(connector.connect(name, near), ring(node).acceptor().accept(far));
-        let (_, session) = near.and(far).ok()?.into_inner();
-        assert_eq!(session.negotiated_key_exchange_group().map(|group| group.name()), Some(rustls::NamedGroup::X25519));
-        public_key_in(&session.peer_certificates()?[0])
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (near, far) = tokio::join!(connect(near, ring(client)), accept(far, ring(node).acceptor()));
+        near.and(far).ok().map(|(key, _)| key)
     }
 
     #[tokio::test]
