@@ -258,7 +258,7 @@ impl<S: Sides> Engine<S> {
                 return Ok(false);
             }
         }
-        Ok(self.put_off.is_empty())
+        Ok(self.put_off.is_empty() && !self.is_unanswered)
     }
 
     fn next_steps(&mut self, now: Instant) -> Vec<Step> {
@@ -269,14 +269,34 @@ impl<S: Sides> Engine<S> {
         let mut steps = self.states.renames(self.options.way);
         self.leave_put_off(&mut steps, now);
         if steps.is_empty() {
-            let (states, sides, authors) = (&self.states, &self.sides, &self.authors);
-            let mut is_same = |path: &[u8]| sides.is_same(path, &states.here[path], &states.there[path]);
-            let aside = |path: &[u8], side: Side, thing: &Thing| authors.name_beside(states, path, side, thing);
-            steps = Planner { states, way: self.options.way, is_same: &mut is_same, aside: &aside }.steps();
+            steps = self.plan();
             // If a step is no longer planned, somebody else settled the matter.
             let wanted: HashSet<&Below> = steps.iter().map(Step::path).collect();
             self.put_off.retain(|path, _| wanted.contains(path));
             self.leave_put_off(&mut steps, now);
+        }
+        steps
+    }
+
+    /// Plans the steps after all renames. Files that cannot be compared now are looked at again later.
+    fn plan(&mut self) -> Vec<Step> {
+        let (states, sides, authors) = (&self.states, &self.sides, &self.authors);
+        let mut failed: Vec<(Below, Why)> = Vec::new();
+        let mut is_same = |path: &[u8]| {
+            if interrupt::came() || failed.last().is_some_and(|(_, why)| is_passing(why)) {
+                return None;
+            }
+            match sides.is_same(path, &states.here[path], &states.there[path]) {
+                Err(why) if matches!(errno(&why), Some(Errno::ENOENT | Errno::ESTALE)) => Some(false),
+                outcome => outcome.map_err(|why| failed.push((path.to_vec(), why))).ok(),
+            }
+        };
+        let aside = |path: &[u8], side: Side, thing: &Thing| authors.name_beside(states, path, side, thing);
+        let steps = Planner { states, way: self.options.way, is_same: &mut is_same, aside: &aside }.steps();
+        for (path, why) in failed {
+            self.report.trouble(&trouble(&path, &why));
+            self.is_unanswered |= is_passing(&why);
+            self.look_after(AGAIN_AFTER, &path);
         }
         steps
     }

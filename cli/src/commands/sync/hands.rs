@@ -80,9 +80,8 @@ impl Sides for Hands {
         self.there.wait_for_changes()
     }
 
-    fn is_same(&self, path: &[u8], here: &Thing, there: &Thing) -> bool {
-        let file = self.here.open(path, here).ok().flatten();
-        file.is_some_and(|file| self.there.is_same(there, file).unwrap_or(false))
+    fn is_same(&self, path: &[u8], here: &Thing, there: &Thing) -> Result<bool, Why> {
+        self.here.open(path, here)?.map_or(Ok(false), |file| self.there.is_same(there, file))
     }
 
     fn bring(&self, on: Side, path: &[u8], thing: &Thing, (is_new, may_grow): (bool, bool)) -> Outcome<Brought> {
@@ -114,7 +113,7 @@ pub(super) trait Sides: Sync {
     /// Waits until no earlier change can still happen.
     fn wait_for_changes(&self) -> Result<(), Why>;
     /// Whether these two files, which were seen at `path`, are known to have the same bytes.
-    fn is_same(&self, path: &[u8], here: &Thing, there: &Thing) -> bool;
+    fn is_same(&self, path: &[u8], here: &Thing, there: &Thing) -> Result<bool, Why>;
 
     /// Brings a file to the side `on`. `how` says whether the name is free there, and whether the file is copied as it
     /// is even if it changes meanwhile.

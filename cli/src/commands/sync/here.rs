@@ -1,7 +1,7 @@
 //! The local folder.
 
 use super::aside::names_beside;
-use super::hidden::{Hidden, last_of, staged};
+use super::hidden::{Hidden, in_folder, last_of, staged};
 use super::late::Late;
 use super::location::{Location, errno};
 use super::plan::{Below, Body, Side, Thing};
@@ -114,8 +114,7 @@ impl Here {
         };
         for entry in entries {
             let entry = entry?;
-            let name = entry.file_name().into_vec();
-            let below = if path.is_empty() { name } else { [path, b"/", &name].concat() };
+            let below = in_folder(path, entry.file_name().as_bytes());
             if let Some(about) = gone_is_none(entry.metadata())? {
                 if is_part(&below) {
                     remove_forgotten(&about, &entry.path());

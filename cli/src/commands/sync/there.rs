@@ -2,7 +2,7 @@
 
 use super::aside::names_beside;
 use super::here::Here;
-use super::hidden::{Hidden, in_folder, staged};
+use super::hidden::{Hidden, in_folder, last_of, staged};
 use super::journal::Session;
 use super::late::{HELD_FOR, HELD_MAX};
 use super::location::{Location, Outcome, Overtaken, errno};
@@ -355,8 +355,7 @@ fn moment(nanos: i64) -> SystemTime {
 }
 
 fn name_of(path: &[u8]) -> Result<Name, Why> {
-    let name = path.rsplit(|byte| *byte == b'/').next().unwrap_or(path);
-    Ok(Name::new(name).map_err(Errno::from)?)
+    Ok(Name::new(last_of(path)).map_err(Errno::from)?)
 }
 
 impl Location for There {

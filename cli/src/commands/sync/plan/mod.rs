@@ -227,7 +227,7 @@ impl States {
     }
 
     /// Returns the names under which any of the three states has one of these ids.
-    pub(super) fn names_of(&self, ids: &HashSet<(Side, u64)>) -> Vec<(Side, Below, u64)> {
+    pub(super) fn names_of(&self, ids: &HashSet<(Side, u64)>) -> BTreeSet<(Side, Below, u64)> {
         let things = Side::BOTH.into_iter().flat_map(|side| {
             let last = self.last.iter().map(move |(path, pair)| (path, pair.on(side)));
             last.chain(self.on(side)).map(move |(path, thing)| (side, path, thing.id))

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 pub(in super::super) struct Planner<'s> {
     pub(in super::super) states: &'s States,
     pub(in super::super) way: Way,
-    /// Whether a file that both sides changed has the same bytes on both.
-    pub(in super::super) is_same: &'s mut dyn FnMut(&[u8]) -> bool,
+    /// Whether a file that both sides changed has the same bytes on both. If that is unknown, the file is left alone.
+    pub(in super::super) is_same: &'s mut dyn FnMut(&[u8]) -> Option<bool>,
     /// Returns the new name for a side's thing that loses its path.
     pub(in super::super) aside: &'s dyn Fn(&[u8], Side, &Thing) -> Below,
 }
@@ -75,8 +75,11 @@ impl Planner<'_> {
             (false, false) => self.modes(last, here, there),
             (true, false) => self.follow(Side::There, path, kept, (here, there)),
             (false, true) => self.follow(Side::Here, path, kept, (here, there)),
-            (true, true) if self.are_same(path, here, there) => self.modes(None, here, there),
-            (true, true) => Fate::Conflict { loser: self.loser(here, there) },
+            (true, true) => match self.are_same(path, here, there) {
+                Some(true) => self.modes(None, here, there),
+                Some(false) => Fate::Conflict { loser: self.loser(here, there) },
+                None => Fate::Nothing,
+            },
         };
         match fate {
             Fate::Copy(on) | Fate::Mode(on, _) if !way.may_change(on) => Fate::Nothing,
@@ -94,15 +97,13 @@ impl Planner<'_> {
         }
     }
 
-    fn are_same(&mut self, path: &[u8], here: &Thing, there: &Thing) -> bool {
+    fn are_same(&mut self, path: &[u8], here: &Thing, there: &Thing) -> Option<bool> {
         match (&here.body, &there.body) {
             (Body::File { size, .. }, Body::File { size: other, .. }) => {
-                // Different files can have the same size and time. Only the first comparison relies on these, because it
-                // would have to read both folders whole.
-                let is_first = self.states.last.is_empty();
-                size == other && ((is_first && here.time == there.time) || (self.is_same)(path))
+                // Different files can have the same size and time.
+                if size == other { (self.is_same)(path) } else { Some(false) }
             }
-            (one, other) => one == other,
+            (one, other) => Some(one == other),
         }
     }
 

@@ -131,7 +131,7 @@ impl Model {
                     }
                     name
                 };
-                let mut is_same = |path: &[u8]| of(Side::Here, path) == of(Side::There, path);
+                let mut is_same = |path: &[u8]| Some(of(Side::Here, path) == of(Side::There, path));
                 steps = Planner { states, way, is_same: &mut is_same, aside: &aside }.steps();
             }
             if steps.is_empty() {

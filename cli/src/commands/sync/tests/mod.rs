@@ -84,7 +84,7 @@ fn listed(world: &mut World, side: Side) -> BTreeMap<String, Option<String>> {
 fn nothing_is_lost_whatever_happens_between_two_moves_and_wherever_it_is_killed() {
     let seeds = std::env::var("BATON_SYNC_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1_000);
     for seed in 0..seeds {
-        let (world, _) = in_step(seed);
+        let world = if seed % 2 == 0 { in_step(seed).0 } else { Shared::new(seed) };
         world.lock().is_busy = true;
         for _ in 0..3 {
             let moves = 1 + world.lock().below(300);
@@ -101,10 +101,7 @@ fn in_step(seed: u64) -> (Shared, Engine<Both>) {
     let world = Shared::new(seed);
     world.lock().is_busy = false;
     let mut engine = engine(&world, usize::MAX);
-    // No program touches `z`. With nothing in step, files of the same size and time would count as the same.
-    for folder in [b"d", b"z"] {
-        engine.sides.on(Side::Here).make_folder(folder, 0o755).unwrap();
-    }
+    engine.sides.on(Side::Here).make_folder(b"d", 0o755).unwrap();
     world.lock().write(Side::Here, b"d/a", "old".into());
     run(&world, &mut engine, 2).unwrap();
     (world, engine)
@@ -165,5 +162,20 @@ fn a_pair_with_two_names_is_not_removed_from_both_sides() {
     let removal = |on, path: &str| Step::Remove { on, path: path.into() };
     let steps = vec![removal(Side::Here, "b"), removal(Side::There, "d/a")];
     assert_eq!(engine.states.spare_twins(steps.clone()), steps[..1]);
+    finish(&world, engine, 0);
+}
+
+#[test]
+fn two_files_of_one_name_size_and_time_are_both_kept_from_the_first_run_on() {
+    let world = Shared::new(0);
+    world.lock().is_busy = false;
+    for (side, text) in Side::BOTH.into_iter().zip(["one", "two"]) {
+        let mut world = world.lock();
+        world.write(side, b"a", text.into());
+        world.written.insert(text.into());
+        world.on(side).get_mut(&b"a"[..]).unwrap().time = 7;
+    }
+    let mut engine = engine(&world, usize::MAX);
+    engine.start().unwrap();
     finish(&world, engine, 0);
 }

@@ -206,9 +206,10 @@ impl Sides for Both {
         self.there.look(b"").map(drop)
     }
 
-    fn is_same(&self, _: &[u8], here: &Thing, there: &Thing) -> bool {
+    fn is_same(&self, _: &[u8], here: &Thing, there: &Thing) -> Result<bool, Why> {
+        self.there.change("compare".into(), |_| Ok(()))?;
         let texts = &self.here.world.lock().texts;
-        texts.get(&(Side::Here, here.id)).is_some_and(|text| texts.get(&(Side::There, there.id)) == Some(text))
+        Ok(texts.get(&(Side::Here, here.id)).is_some_and(|text| texts.get(&(Side::There, there.id)) == Some(text)))
     }
 
     fn bring(&self, on: Side, path: &[u8], thing: &Thing, _: (bool, bool)) -> Outcome<Brought> {
