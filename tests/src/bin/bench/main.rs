@@ -2,7 +2,7 @@
 //!
 //! Runs the same small workloads on several directories, one after the other within each workload, so that all of them
 //! meet the same noise. The median of several rounds counts. Only ratios taken in one run mean anything on a shared
-//! machine, so each rate stands beside its ratio to the first name's.
+//! machine, so each rate stands beside its ratio to the first name's: the median of the rounds' ratios.
 //!
 //! A name may have two directories, which are two mounts of one tree. Three rows then count errors instead of measuring
 //! speed: lines lost and lines out of place when two mounts append to one file, and reads that were stale right after a
@@ -38,6 +38,9 @@ struct Arguments {
     /// Time tar, cp, git, rm and sqlite3 on a tree of N files, instead of single operations.
     #[arg(long, conflicts_with_all = ["json", "verbose"])]
     programs: bool,
+    /// Time ls, grep, find, git status and dd on files that the other mount has made: N, 30 N and 5 N of them.
+    #[arg(long, conflicts_with_all = ["json", "verbose", "programs"])]
+    reading: bool,
     /// Show the median and the 99th percentile of one operation's time as well.
     #[arg(long)]
     verbose: bool,
@@ -99,10 +102,11 @@ fn run(arguments: Arguments) -> io::Result<bool> {
     if sets.is_empty() {
         return Err(io::Error::other("nothing to measure: give NAME=DIR, --with-local DIR or --with-memfs"));
     }
-    if arguments.programs {
-        return time_programs(&sets, arguments.n, arguments.rounds).map(|()| true);
-    }
     let sizes = Sizes { n: arguments.n.max(4), bytes: arguments.size_mib.max(1) << 20 };
+    if arguments.programs || arguments.reading {
+        let script = if arguments.reading { programs::READING } else { programs::WRITING };
+        return time_programs(&sets, script, sizes, arguments.rounds).map(|()| true);
+    }
     let mut columns: Vec<Column> = sets.iter().map(|set| Column::new(&set.name)).collect();
     // The emptied directories stay until the end. A removal takes the parent's names out of the caches for a while, and
     // the next round would measure that.
@@ -115,9 +119,9 @@ fn run(arguments: Arguments) -> io::Result<bool> {
     Ok(columns.iter().all(Column::is_true))
 }
 
-fn time_programs(sets: &[Set], files: usize, rounds: usize) -> io::Result<()> {
+fn time_programs(sets: &[Set], script: programs::Script, sizes: Sizes, rounds: usize) -> io::Result<()> {
     // The trees stay until the end, because freeing them would slow the next file system down.
-    let (mut programs, mut trees) = (programs::Programs::prepare(files, sets.len())?, Vec::new());
+    let (mut programs, mut trees) = (programs::Programs::prepare(script, sizes, sets.len())?, Vec::new());
     for round in 0..rounds.max(1) {
         for at in (0..sets.len()).map(|turn| (turn + round) % sets.len()) {
             let made = Made::new(&sets[at], &format!("bench.{}.{round}.{at}", std::process::id()))?;

@@ -43,6 +43,11 @@ impl Column {
     fn rate(&self, workload: &str) -> Option<f64> {
         self.rows.get(workload).map(|row| quantile(&row.rates, 0.5))
     }
+
+    fn ratio_to(&self, other: &Column, workload: &str) -> Option<f64> {
+        let rounds = self.rows.get(workload)?.rates.iter().zip(&other.rows.get(workload)?.rates);
+        Some(quantile(&Vec::from_iter(rounds.map(|(rate, other)| rate / other)), 0.5))
+    }
 }
 
 pub(crate) fn quantile(values: &[f64], q: f64) -> f64 {
@@ -83,12 +88,8 @@ fn rate_row(text: &mut String, columns: &[Column], workload: &Workload) {
         let rate = column.rate(workload.name).map_or("-".into(), |rate| format!("{rate:.0}"));
         let _ = write!(text, "{rate:>14}");
     }
-    let first = columns[0].rate(workload.name);
     for column in &columns[1..] {
-        let ratio = match (column.rate(workload.name), first) {
-            (Some(rate), Some(first)) if first > 0.0 => format!("{:.2}", rate / first),
-            _ => "-".into(),
-        };
+        let ratio = column.ratio_to(&columns[0], workload.name).map_or("-".into(), |ratio| format!("{ratio:.2}"));
         let _ = write!(text, "{ratio:>14}");
     }
 }

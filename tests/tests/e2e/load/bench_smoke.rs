@@ -43,3 +43,12 @@ fn two_directories_that_are_not_one_tree_are_refused() {
     let output = bench(&[&format!("x={},{}", one.path().join("none").display(), two.path().display())]);
     assert_eq!(output.status.code(), Some(2));
 }
+
+#[test]
+fn whole_programs_are_timed() {
+    let dir = tempfile::tempdir().unwrap();
+    for (mode, row) in [("--programs", "untar"), ("--reading", "git status, again")] {
+        let output = bench(&[mode, "--with-local", dir.path().to_str().unwrap()]);
+        assert!(String::from_utf8_lossy(&output.stdout).contains(row), "{output:?}");
+    }
+}
