@@ -2,7 +2,7 @@
 //! reply.
 
 use super::answer::{self, Refuse};
-use super::calls::{ask, change, create, is_mapped, is_synchronous, lookup_name, rename, symlink_target, write};
+use super::calls::{ask, change, create, is_mapped, is_synchronous, lookup_name, rename, symlink_target, who, write};
 use super::convert::{
     Opening, fallocate_how, file_name, lock_type, mknod_kind, opening, permissions, seek_for, set_time, xattr_how,
     xattr_name,
@@ -10,7 +10,7 @@ use super::convert::{
 use super::lock_kind::lock_kind;
 use super::polling::Polling;
 use super::room::Room;
-use super::{Caller, Kept, OnDone, Root, Who, features, listing};
+use super::{Caller, Kept, MountOptions, OnDone, Root, Who, features, listing};
 use baton_core::limits::COPY_MAX;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
@@ -34,14 +34,15 @@ pub struct Adapter<C: Caller> {
     root: Root,
     expires_names: Arc<AtomicBool>,
     writes_through: bool,
+    parallel_writes: bool,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
 }
 
 impl<C: Caller> Adapter<C> {
-    pub fn new(caller: Arc<C>, root: Root) -> Self {
+    pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, .. }: &MountOptions) -> Self {
         let (expires_names, room, polling) = Default::default();
-        Adapter { writes_through: caller.writes_through(), caller, root, expires_names, room, polling }
+        Adapter { writes_through: caller.writes_through(), parallel_writes, caller, root, expires_names, room, polling }
     }
 
     /// Returns a flag that says whether the kernel can revalidate a cached name without dropping it first (Linux 6.2).
@@ -129,10 +130,6 @@ impl<C: Caller> Adapter<C> {
     ) {
         self.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept)));
     }
-}
-
-fn who(request: &Request) -> Who {
-    Who { uid: request.uid(), gid: request.gid(), pid: request.pid() }
 }
 
 impl<C: Caller> Filesystem for Adapter<C> {
@@ -260,7 +257,8 @@ impl<C: Caller> Filesystem for Adapter<C> {
     fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
         let Opening { read, write, exec } = opening(flags.0);
         let call = Call::Open { ino: self.root.ino(number), read, write, exec };
-        self.carry_kept(request, call, reply, answer::opened);
+        let parallel = self.parallel_writes;
+        self.carry_kept(request, call, reply, move |reply, result, kept| answer::opened(reply, result, kept, parallel));
     }
 
     fn create(
@@ -273,9 +271,11 @@ impl<C: Caller> Filesystem for Adapter<C> {
         flags: i32,
         reply: ReplyCreate,
     ) {
+        let parallel = self.parallel_writes;
+        let finish = move |reply, result, _kept| answer::created(reply, result, parallel);
         match create(self.root.ino(parent), name, permissions(mode & !umask), flags) {
             Err(errno) => reply.refuse(errno),
-            Ok(call) => self.carry_kept(request, call, reply, |reply, result, _kept| answer::created(reply, result)),
+            Ok(call) => self.carry_kept(request, call, reply, finish),
         }
     }
 

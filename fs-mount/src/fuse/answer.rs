@@ -16,14 +16,12 @@ use std::time::Duration;
 
 /// The flags for a file that the kernel may not cache. With direct I/O, all reads and writes come to the mount.
 /// `FOPEN_NOFLUSH` is left out, so that every close comes to the mount, too, and releases the process's locks.
-///
-/// `FOPEN_PARALLEL_DIRECT_WRITES` is also left out. During such a write, the kernel blocks any program that maps the
-/// file, and the write may need something that this program holds.
 const OPENED: FopenFlags = FopenFlags::FOPEN_DIRECT_IO;
 
-/// Returns the flags that say whether the kernel may cache a file that is being opened.
-fn pages(pages: Pages) -> FopenFlags {
+/// Returns the flags for a file that is being opened: whether the kernel may cache it, or send several writes at once.
+fn flags(pages: Pages, is_parallel: bool) -> FopenFlags {
     match pages {
+        Pages::No if is_parallel => OPENED | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES,
         Pages::No => OPENED,
         Pages::Fresh => FopenFlags::empty(),
         Pages::Known => FopenFlags::FOPEN_KEEP_CACHE,
@@ -123,9 +121,9 @@ pub(super) fn target(reply: ReplyData, done: Done) {
     }
 }
 
-pub(super) fn opened(reply: ReplyOpen, result: Result<Done, Errno>, kept: Kept) {
+pub(super) fn opened(reply: ReplyOpen, result: Result<Done, Errno>, kept: Kept, is_parallel: bool) {
     match result {
-        Ok(Done::Opened { handle, .. }) => reply.opened(FileHandle(handle.0), pages(kept.pages)),
+        Ok(Done::Opened { handle, .. }) => reply.opened(FileHandle(handle.0), flags(kept.pages, is_parallel)),
         Ok(other) => unexpected(reply, &other),
         Err(why) => reply.refuse(why),
     }
@@ -141,10 +139,10 @@ pub(super) fn opened_dir(reply: ReplyOpen, done: Done) {
 /// Replies to a create, which the kernel sends only after it found no such name. Another mount may have made a symbolic
 /// link or a pipe with that name since. The kernel has to follow the link or open the pipe by itself, and ESTALE makes
 /// it look up the name again.
-pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>) {
+pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, is_parallel: bool) {
     match result {
         Ok(Done::Opened { handle, attr }) => {
-            reply.created(&KEPT, &file_attr(&attr), GENERATION, FileHandle(handle.0), OPENED);
+            reply.created(&KEPT, &file_attr(&attr), GENERATION, FileHandle(handle.0), flags(Pages::No, is_parallel));
         }
         Ok(other) => unexpected(reply, &other),
         Err(Errno::ELOOP | Errno::ENXIO) => reply.refuse(Errno::ESTALE),

@@ -8,11 +8,15 @@ use baton_core::meta::{Op, Query};
 use baton_core::mount::Call;
 use baton_core::types::{Errno, Ino};
 use bytes::Bytes;
-use fuser::{OpenFlags, WriteFlags};
+use fuser::{OpenFlags, Request, WriteFlags};
 use rustix::fs::OFlags;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+
+pub(super) fn who(request: &Request) -> Who {
+    Who { uid: request.uid(), gid: request.gid(), pid: request.pid() }
+}
 
 pub(super) fn ask(query: impl Into<Query>) -> Call {
     Call::Ask(query.into())

@@ -54,7 +54,7 @@ pub fn mount<C: Caller>(
 ) -> Result<Mounted, MountError> {
     let path = prepare(mountpoint, options)?;
     let failed = |source| MountError::Mount { path: path.clone(), source };
-    let adapter = Adapter::new(caller.clone(), options.root);
+    let adapter = Adapter::new(caller.clone(), options);
     let expires_names = adapter.expires_names();
     let (room, polling) = (adapter.room.clone(), adapter.polling.clone());
     let session = Session::new(adapter, &path, &options.config(threads)).map_err(failed)?;

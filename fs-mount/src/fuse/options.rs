@@ -22,6 +22,9 @@ pub struct MountOptions {
     pub dev: bool,
     /// Refuse to run programs that lie on the mount.
     pub noexec: bool,
+    /// Let the kernel send several writes to one file at once. A shared `mmap` of that file waits for such writes with
+    /// its process's memory locked, and a write of another thread may need that lock. So this is not the default.
+    pub parallel_writes: bool,
 }
 
 impl MountOptions {

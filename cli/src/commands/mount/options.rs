@@ -30,7 +30,7 @@ const IGNORED: [&str; 19] = [
     "default_permissions",
 ];
 const KNOWN: &str = "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, exec, noexec, timeout=SECONDS, hard, soft, wait=SECONDS, \
-     cache=SIZE, durable=fsync|close|op, sync, secret=FILE, key=FILE, plaintext";
+     cache=SIZE, durable=fsync|close|op, sync, parallel_writes, secret=FILE, key=FILE, plaintext";
 
 pub(super) struct Options {
     pub(super) mount: MountOptions,
@@ -81,6 +81,7 @@ impl Options {
             match (name, value) {
                 ("allow_other", "") => mount.allow_other = true,
                 ("nonempty", "") => mount.nonempty = true,
+                ("parallel_writes", "") => mount.parallel_writes = true,
                 ("ro" | "rw", "") => mount.read_only = name == "ro",
                 ("suid" | "nosuid", "") => mount.suid = name == "suid",
                 ("dev" | "nodev", "") => mount.dev = name == "dev",
