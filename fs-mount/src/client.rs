@@ -395,6 +395,11 @@ impl Client {
                     None => done(Err(SliceFault::Unreachable)),
                 }
             }
+            Output::Prefetch { part, keep } => {
+                if let Some(link) = self.link.get() {
+                    link.prefetch(part, keep);
+                }
+            }
             Output::Groups { call } => {
                 let pid = {
                     let calls = self.calls();

@@ -24,4 +24,7 @@ pub trait Link: Send + Sync {
 
     /// Reads all of these parts of slices.
     fn get(&self, parts: Vec<SlicePart>, done: OnParts);
+
+    /// Starts to fetch a part that will probably be read soon, if that saves time. With `keep`, it is cached too.
+    fn prefetch(&self, _part: SlicePart, _keep: bool) {}
 }

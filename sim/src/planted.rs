@@ -43,6 +43,8 @@ pub enum Planted {
     ListedAttributesKept,
     /// A kernel keeps the entries of a listing though the mount has no copies of them.
     ListingUncovered,
+    /// A mount takes a layout for that of the next version of its file.
+    LayoutOutlivesChange,
     /// A kernel keeps pages that it was told to forget.
     PagesKept,
     /// A mount whose lease ends does not make its kernel forget pages.
@@ -82,7 +84,7 @@ pub enum Planted {
 }
 
 impl Planted {
-    pub const ALL: [Planted; 28] = [
+    pub const ALL: [Planted; 29] = [
         Planted::EarlyPersisted,
         Planted::StaleReader,
         Planted::SliceNotStored,
@@ -102,6 +104,7 @@ impl Planted {
         Planted::ListedNamesKept,
         Planted::ListedAttributesKept,
         Planted::ListingUncovered,
+        Planted::LayoutOutlivesChange,
         Planted::PagesKept,
         Planted::PagesOutliveLease,
         Planted::LeaseOfAnybody,
@@ -147,6 +150,7 @@ impl Planted {
             Planted::ListedNamesKept => "listed-names-kept",
             Planted::ListedAttributesKept => "listed-attributes-kept",
             Planted::ListingUncovered => "listing-uncovered",
+            Planted::LayoutOutlivesChange => "layout-outlives-change",
             Planted::PagesKept => "pages-kept",
             Planted::PagesOutliveLease => "pages-outlive-lease",
             Planted::LeaseOfAnybody => "lease-of-anybody",

@@ -221,5 +221,11 @@ fn small_writes_that_changed_while_they_were_merged_are_seen() {
 
 #[test]
 fn a_merged_slice_that_is_dropped_too_early_is_seen() {
-    is_seen(Planted::MergedDropped, 30);
+    // About one seed in twelve shows it.
+    is_seen(Planted::MergedDropped, 150);
+}
+
+#[test]
+fn a_layout_that_outlives_a_change_is_seen() {
+    is_seen(Planted::LayoutOutlivesChange, 400);
 }

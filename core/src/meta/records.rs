@@ -6,7 +6,7 @@
 
 use super::ops::{Lookup, LookupName};
 use super::{Fault, Inode, Key, Query, Store, Value, object_of};
-use crate::types::{Ino, Object};
+use crate::types::{Ino, Kind, Object};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -37,6 +37,13 @@ impl Fact {
     pub fn shrinks(&self) -> bool {
         let has_covers = matches!(&self.record, Record::Value(_, Some(Value::Inode(inode))) if inode.covers > 0);
         has_covers && matches!(self.object, Object::Whole(_))
+    }
+
+    /// Whether this is a copy of rights whose record no question reads. Lookups read only those of directories.
+    pub(crate) fn is_rights_of_file(&self) -> bool {
+        let is_file =
+            matches!(&self.record, Record::Value(_, Some(Value::Inode(inode))) if inode.kind != Kind::Directory);
+        is_file && matches!(self.object, Object::Rights(_))
     }
 }
 

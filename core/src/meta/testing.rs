@@ -29,7 +29,7 @@ pub(super) fn name(text: &str) -> Name {
     Name::new(text.as_bytes()).unwrap()
 }
 
-pub(super) fn slice(number: u64, len: u32) -> SliceRef {
+pub(crate) fn slice(number: u64, len: u32) -> SliceRef {
     SliceRef { id: SliceId { session: SessionId(1), number }, len, nodes: vec![NodeId(1)] }
 }
 
@@ -59,7 +59,7 @@ impl World {
         answer
     }
 
-    pub(super) fn run(&mut self, cred: &Cred, op: impl Into<Op>) -> Result<Answer, Stop> {
+    pub(crate) fn run(&mut self, cred: &Cred, op: impl Into<Op>) -> Result<Answer, Stop> {
         self.now.secs += 1;
         let mut txn = self.txn();
         let op = op.into();
@@ -99,7 +99,7 @@ impl World {
         self.file_of(&Cred::ROOT, text, 0o644)
     }
 
-    pub(super) fn file_of(&mut self, cred: &Cred, text: &str, mode: u16) -> Ino {
+    pub(crate) fn file_of(&mut self, cred: &Cred, text: &str, mode: u16) -> Ino {
         self.made(cred, Mknod { dir: Ino::ROOT, name: name(text), kind: Kind::File, mode, rdev: 0 })
     }
 
@@ -107,7 +107,7 @@ impl World {
         self.made(cred, Mkdir { dir, name: name(text), mode })
     }
 
-    pub(super) fn write(&mut self, ino: Ino, offset: u64, data: &[u8]) {
+    pub(crate) fn write(&mut self, ino: Ino, offset: u64, data: &[u8]) {
         let data = WriteData::Inline(Bytes::copy_from_slice(data));
         let write = Write { ino, at: WriteAt::Offset(offset), data, kill_suid: false };
         self.change(|txn| write.run(txn, &Cred::ROOT));

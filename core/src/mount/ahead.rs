@@ -1,9 +1,11 @@
 //! # Questions that a program is about to ask
 //!
-//! A program asks one question at a time, and waits for each answer. Two patterns show what it will ask next:
+//! A program asks one question at a time, and waits for each answer. Three patterns show what it will ask next:
 //!
 //! * **It looks up neighbours** (`git status`, `make`, `find -size`). After a few names of one page of a directory had
 //!   to be fetched, the mount lists that page.
+//! * **It goes through a long directory** (`ls -l`), with a listing or with lookups in order. The mount lists the next
+//!   pages meanwhile, one at a time.
 //! * **It walks a tree** (`ls -R`, `du`, `rsync`). When it lists a directory that another listing has just shown, the
 //!   mount lists the directories beside and below that one.
 //!
@@ -17,7 +19,7 @@
 use super::call::CallId;
 use crate::limits::LISTING_MAX;
 use crate::meta::ops::ReadDir;
-use crate::meta::{Answer, Fact, Query, Record, Value};
+use crate::meta::{Answer, DirEntry, Fact, Query, Record, Value};
 use crate::session::Reply;
 use crate::types::{Cookie, Ino, Kind};
 use std::collections::VecDeque;
@@ -33,6 +35,8 @@ const SHOWN_MAX: usize = 2_048;
 /// The number of different names of a page after which the page is listed, and the pages for which names are counted.
 const NEIGHBOURS: usize = 4;
 const PAGES_MAX: usize = 32;
+/// The pages that are listed ahead of a program in a long directory.
+const PAGES_AHEAD: usize = 3;
 /// A pattern ends after this time. So a person who types `ls` twice starts no walk.
 const PATTERN_US: u64 = 1_000_000;
 
@@ -42,12 +46,37 @@ pub(super) struct Ahead {
     shown: VecDeque<Shown>,
     /// The time of the last listing.
     listed: u64,
+    /// The directory of the last listing, and the place at which it ended.
+    ended: Option<(Ino, Cookie)>,
     /// The number of directories that may still be listed for the walk.
     credit: usize,
     pages: VecDeque<Page>,
     /// The page that is to be listed now.
-    due: Option<ReadDir>,
+    due: Option<Run>,
+    /// The page that is being listed.
+    running: Option<Run>,
     under_way: usize,
+}
+
+/// A page, and the number of those that are to follow it.
+struct Run {
+    listing: ReadDir,
+    more: usize,
+    /// Whether the program goes from old entries to new ones, against the order of a listing.
+    is_upwards: bool,
+}
+
+impl Run {
+    /// Returns the next page after this answer.
+    fn next(self, entries: &[DirEntry], end: bool) -> Option<Run> {
+        let (page, after) = (LISTING_MAX as u64, self.listing.after.0);
+        let after = match self.is_upwards {
+            true => (entries.first()?.cookie.0 + page / 2 > after).then_some(Cookie(after + page))?,
+            false => entries.last().filter(|_| !end)?.cookie,
+        };
+        let listing = ReadDir { after, max: LISTING_MAX as u32, ..self.listing };
+        Some(Run { listing, more: self.more.checked_sub(1)?, ..self })
+    }
 }
 
 struct Shown {
@@ -84,9 +113,16 @@ impl Ahead {
             Record::Value(_, Some(Value::Entry(entry))) => Some(entry.cookie),
             _ => None,
         });
+        let run =
+            self.running.take_if(|run| call == NOBODY && matches!(query, Query::ReadDir(list) if *list == run.listing));
         match (query, reply, name) {
             (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, now),
-            (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, .. }), Some(_)) => {
+            (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, end }), Some(_)) => {
+                // A single missing page means only that one of its files has changed.
+                let is_long = call != NOBODY && list.attrs && self.ended == Some((list.ino, list.after));
+                self.ended = entries.last().map(|last| (list.ino, last.cookie));
+                let begun = is_long.then(|| Run { listing: list.clone(), more: PAGES_AHEAD, is_upwards: false });
+                self.due = run.or(begun).and_then(|run| run.next(entries, *end));
                 let below = entries.iter().rev().filter(|entry| entry.kind == Kind::Directory);
                 self.shown.extend(below.map(|entry| Shown { parent: list.ino, dir: entry.ino }));
                 self.shown.drain(..self.shown.len().saturating_sub(SHOWN_MAX));
@@ -105,7 +141,9 @@ impl Ahead {
             Some(page) if page.names.len() == NEIGHBOURS || page.names.contains(&name) => {}
             Some(page) => {
                 page.names.push(name);
-                self.due = (page.names.len() == NEIGHBOURS).then_some(listing);
+                let is_upwards = page.names.is_sorted();
+                let more = if is_upwards || page.names.iter().rev().is_sorted() { PAGES_AHEAD } else { 0 };
+                self.due = (page.names.len() == NEIGHBOURS).then_some(Run { listing, more, is_upwards });
             }
             None => {
                 self.pages.push_front(Page { listing, since: now, names: vec![name] });
@@ -119,8 +157,19 @@ impl Ahead {
         if self.under_way >= UNDER_WAY_MAX {
             return None;
         }
-        let listing = self.due.take().or_else(|| self.next_directory());
-        listing.map(Query::ReadDir).filter(is_kept).inspect(|_| self.under_way += 1)
+        let run = self.due.take();
+        let listing = run.as_ref().map(|run| run.listing.clone()).or_else(|| self.next_directory());
+        let query = listing.map(Query::ReadDir).filter(is_kept)?;
+        self.under_way += 1;
+        self.running = run.or(self.running.take());
+        Some(query)
+    }
+
+    /// Whether a program asks for the page that is being listed. The mount then stays ahead of that program.
+    pub(super) fn waits_for_page(&mut self, query: &Query) -> bool {
+        let Query::ReadDir(list) = query else { return false };
+        let run = self.running.as_mut().filter(|run| (run.listing.ino, run.listing.after) == (list.ino, list.after));
+        run.map(|run| run.more = PAGES_AHEAD).is_some()
     }
 
     fn next_directory(&mut self) -> Option<ReadDir> {

@@ -72,6 +72,12 @@ pub enum Output {
         call: CallId,
         parts: Vec<SlicePart>,
     },
+    /// A program will probably read this part soon. The shell may fetch it now.
+    Prefetch {
+        part: SlicePart,
+        /// Whether the file is small enough to stay in a cache after it was read.
+        keep: bool,
+    },
     Groups {
         call: CallId,
     },
@@ -107,14 +113,14 @@ pub struct Config {
 pub struct Caching {
     /// The memory for copies. A file takes about 1.5 kB.
     pub bytes: usize,
-    /// Whether listings bring copies of their entries, and are asked ahead. A kernel asks about each entry next, while
-    /// a command takes the attributes from the listing itself.
-    pub listings: bool,
+    /// Whether listings bring copies of their entries, and whether listings and bytes are asked for ahead. A command
+    /// knows what it needs next, while a kernel does not say.
+    pub guesses: bool,
 }
 
 impl Default for Caching {
     fn default() -> Caching {
-        Caching { bytes: 128 << 20, listings: true }
+        Caching { bytes: 128 << 20, guesses: true }
     }
 }
 

@@ -19,14 +19,14 @@
 //! Fetched data outlives the call that asked for it only under a copy ([`copies`]). Every other answer comes from the
 //! node. A change waits for the log, unless its objects are delegated to this mount ([`delegations`]): then everybody
 //! else waits for the [`journal`]. So every call takes effect at one moment between its start and its end.
-//! [`questions`] and [`changes`] have the two ways through the machine.
+//! [`questions`], [`reads`] and [`changes`] have the ways through the machine.
 //!
 //! The machine owns the order of the steps, and no rules. Each part is given what it needs, and returns what should
 //! happen next. A part may use those to its left:
 //!
 //! ```text
-//!   call, told, io, records <- under_way, handles, session <- locks, patience, copies, ahead, journal
-//!                           <- kernel, delegations <- MountMachine
+//!   call, told, io, records, layouts <- under_way, handles, session <- locks, patience, copies, ahead, journal
+//!                                    <- kernel, delegations, read_ahead <- MountMachine
 //! ```
 //! Invariants:
 //! * commands are numbered without gaps, and each is sent until it is answered; a reply is taken once;
@@ -41,9 +41,12 @@ mod handles;
 mod io;
 mod journal;
 mod kernel;
+mod layouts;
 mod locks;
 mod patience;
 mod questions;
+mod read_ahead;
+mod reads;
 mod records;
 mod session;
 mod tick;
@@ -66,6 +69,7 @@ use handles::{Handles, Opened};
 use kernel::{Context, Kernel, Programs};
 use locks::Locks;
 use patience::Hearing;
+use read_ahead::ReadAhead;
 use session::{Session, Welcome};
 use under_way::{Calls, JOURNAL, is_a_programs};
 
@@ -79,6 +83,7 @@ pub struct MountMachine {
     locks: Locks,
     copies: Copies,
     ahead: Ahead,
+    read_ahead: ReadAhead,
     delegations: Delegations,
     journal: Journal,
     kernel: Kernel,
@@ -97,6 +102,7 @@ impl MountMachine {
             locks: Locks::default(),
             copies: Copies::default(),
             ahead: Ahead::default(),
+            read_ahead: ReadAhead::default(),
             delegations: Delegations::default(),
             journal: Journal::default(),
             kernel: Kernel::default(),
@@ -138,7 +144,7 @@ impl MountMachine {
             Input::Node(message) => self.node_says(message),
             Input::Put { call: JOURNAL, id, outcome } => self.journal.uploaded(id, outcome, now),
             Input::Put { call, id, outcome } => self.go_on(call, |running| running.slice_stored(id, outcome, now)),
-            Input::Got { call, outcome } => self.go_on(call, |running| running.parts_came(outcome, now)),
+            Input::Got { call, outcome } => self.parts_came(call, outcome),
             Input::Groups { call, groups } => self.go_on(call, |running| running.groups_came(groups)),
             Input::Forgot { what, knew } => {
                 let waited = self.with_kernel(|kernel, mount| kernel.forgot(what, knew, mount));
@@ -284,6 +290,9 @@ impl MountMachine {
         let Some(running) = self.calls.end(id) else { return };
         let outcome = outcome.or_else(|why| self.kernel.instead_of(running.reason(why), &running.call));
         let valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
+        if outcome.is_ok() && valid.pages != Pages::Known {
+            self.guess_after(&running.call, &running.cred);
+        }
         // The mount's own calls rest on what has ended, and the program may make its next call once it has the answer.
         let own = self.locks.ended(id, &running.call, outcome.as_ref().err(), &self.calls);
         self.begin_own(own);

@@ -8,7 +8,7 @@ use super::ahead::NOBODY;
 use super::call::{CallId, Want};
 use super::kernel::Kernel;
 use super::session::Question;
-use super::under_way::RENEWAL;
+use super::under_way::{READ_AHEAD, RENEWAL};
 use crate::meta::ops::{Lookup, LookupName};
 use crate::meta::{Answer, Fact, Key, Query, Record, Value};
 use crate::session::Reply;
@@ -25,13 +25,25 @@ impl MountMachine {
             // The copy comes first, so that later writes wait for this read.
             self.cover(Object::Whole(file), None);
             self.calls.get_mut(id).into_iter().for_each(|running| running.is_covered(now));
+        } else if let Some(reply) = self.known_layout(&query) {
+            return self.go_on(id, |running| running.answered(reply, true, now));
         } else if let Some(reply) = self.copies.answer(&self.delegations.records, &cred, &query, now) {
             self.cover_answer(&query, &reply);
             let is_covered = !self.lists_delegated(&query, &reply);
             return self.go_on(id, |running| running.answered(reply, is_covered, now));
+        } else if self.waits_for_guess(&query) {
+            return self.park(id);
         }
         if !self.journal.wait(id, subject) {
             self.ask_for_program(id, cred, query);
+        }
+    }
+
+    /// Whether a guess under way will probably answer this question.
+    fn waits_for_guess(&mut self, query: &Query) -> bool {
+        match query {
+            Query::ReadLayout(read) => self.read_ahead.awaits(read) && self.copies.inode(read.ino).is_some(),
+            query => self.ahead.waits_for_page(query),
         }
     }
 
@@ -48,6 +60,7 @@ impl MountMachine {
         let for_pages = self.calls.get(id).is_some_and(|running| running.call.is_for_pages());
         let keep = self.copies.want(&query, for_pages, self.now);
         self.renew_lease();
+        self.copies.count_asked();
         self.ahead.missed(&query, self.now);
         self.ask_node(id, cred, if keep { self.copies.whole_page(query) } else { query }, keep);
         self.ask_ahead();
@@ -70,6 +83,9 @@ impl MountMachine {
             self.copies.is_heard(said);
             return self.delegations.lease.came(*terms, now);
         }
+        if let (READ_AHEAD, Query::ReadLayout(guess)) = (call, &query) {
+            return self.layout_came(guess, reply);
+        }
         self.copies.listed(&reply, &facts);
         self.ahead.answered(call, &query, &reply, &facts, now);
         let kept = !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
@@ -88,6 +104,9 @@ impl MountMachine {
             self.with_kernel(Kernel::sweep);
         }
         self.ask_ahead();
+        if call == NOBODY {
+            self.wake();
+        }
     }
 }
 

@@ -7,6 +7,7 @@ mod locations;
 mod locks;
 mod pages;
 mod patience;
+mod read_ahead;
 
 use super::*;
 use crate::limits::{SESSION_WINDOW, SESSION_WINDOW_BYTES};

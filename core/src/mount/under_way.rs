@@ -13,6 +13,8 @@ const OWN_CALLS: u64 = 1 << 62;
 /// The calls of the commands that no program waits for, and of the renewals of delegations. No such calls run.
 pub(super) const JOURNAL: CallId = CallId(u64::MAX - 1);
 pub(super) const RENEWAL: CallId = CallId(u64::MAX - 2);
+/// The call of the layouts that are asked for ahead.
+pub(super) const READ_AHEAD: CallId = CallId(u64::MAX - 3);
 
 /// Whether a program made this call and waits for its outcome.
 pub(super) fn is_a_programs(id: CallId) -> bool {

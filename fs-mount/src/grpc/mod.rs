@@ -5,6 +5,7 @@
 //! also moves to a node that serves the mount better: see [`choice`].
 
 mod choice;
+mod prefetched;
 mod slices;
 mod stream;
 
@@ -82,5 +83,9 @@ impl Link for GrpcLink {
 
     fn get(&self, parts: Vec<SlicePart>, done: OnParts) {
         self.slices.get(parts, done);
+    }
+
+    fn prefetch(&self, part: SlicePart, keep: bool) {
+        self.slices.prefetch(part, keep);
     }
 }

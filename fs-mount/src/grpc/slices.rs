@@ -1,5 +1,6 @@
 //! Carries slices between a mount and its node, on a connection of their own.
 
+use super::prefetched::{Claim, Prefetched};
 use crate::link::{OnParts, OnPlaced};
 use crate::poison::unpoisoned;
 use baton_core::mount::{SliceFault, SlicePart};
@@ -9,12 +10,15 @@ use baton_proto::{GetSlice, Placed, PutSlice, SLICE_MESSAGE_MAX, SliceBytes, Sum
 use bytes::Bytes;
 use moka::sync::Cache;
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tonic::transport::Channel;
 
 /// The most slices that are sent to a node at once. More would only take the disks' time from other mounts' slices.
 const PUTS_MAX: usize = 16;
+/// The most parts that are fetched ahead at once: half of the requests that a guest may have by default.
+const PREFETCHES_MAX: usize = 16;
 /// The memory that a cached part takes in addition to its bytes.
 const CACHED_BESIDE: u32 = 256;
 /// A part smaller than this is copied out of its receive buffer. Otherwise the small part would keep the whole buffer
@@ -25,21 +29,32 @@ const RECEIVED_WITH: usize = 16 << 10;
 /// same parts again. A slice never changes, so a cached part is never stale.
 type PartKey = (SliceId, u32, u32);
 
+fn key(part: &SlicePart) -> PartKey {
+    (part.id, part.at, part.len)
+}
+
+/// A part that a read needs, and its bytes if they are fetched ahead.
+type Wanted = (Option<Claim>, SlicePart);
+
 pub(super) struct Slices {
     bulk: Arc<Bulk>,
     puts: Arc<Semaphore>,
+    prefetches: Arc<Semaphore>,
     cache: Cache<PartKey, Bytes>,
+    prefetched: Mutex<Prefetched>,
     runtime: Handle,
 }
 
 impl Slices {
-    /// `cache_bytes` is the most memory that the cache may take.
+    /// `cache_bytes` is the most memory that cached and prefetched parts may take.
     pub(super) fn new(bulk: Arc<Bulk>, cache_bytes: u64, runtime: Handle) -> Slices {
         let cache = Cache::builder()
             .weigher(|_: &PartKey, bytes: &Bytes| bytes.len() as u32 + CACHED_BESIDE)
-            .max_capacity(cache_bytes)
+            .max_capacity(cache_bytes / 4 * 3)
             .build();
-        Slices { bulk, puts: Arc::new(Semaphore::new(PUTS_MAX)), cache, runtime }
+        let prefetched = Mutex::new(Prefetched::new(cache_bytes / 4));
+        let [puts, prefetches] = [PUTS_MAX, PREFETCHES_MAX].map(|max| Arc::new(Semaphore::new(max)));
+        Slices { bulk, puts, prefetches, cache, prefetched, runtime }
     }
 
     pub(super) fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) {
@@ -51,13 +66,26 @@ impl Slices {
     }
 
     pub(super) fn get(&self, parts: Vec<SlicePart>, done: OnParts) {
-        let cached: Option<Vec<Bytes>> = parts.iter().map(|p| self.cache.get(&(p.id, p.at, p.len))).collect();
-        if let Some(cached) = cached {
-            return done(Ok(cached));
+        let claim = |part| (unpoisoned(self.prefetched.lock()).claim(&part, Instant::now()), part);
+        let parts: Vec<Wanted> = parts.into_iter().map(claim).collect();
+        let here = |(claim, part): &Wanted| claim.as_ref().and_then(Claim::now).or_else(|| self.cache.get(&key(part)));
+        if let Some(here) = parts.iter().map(here).collect() {
+            return done(Ok(here));
         }
         let (client, cache) = (self.bulk.client(), self.cache.clone());
         self.runtime.spawn(async move {
             done(get_all(client, cache, parts).await);
+        });
+    }
+
+    pub(super) fn prefetch(&self, part: SlicePart, keep: bool) {
+        let Some(tell) = unpoisoned(self.prefetched.lock()).add(&part, Instant::now()) else { return };
+        let (bulk, prefetches, cache) = (self.bulk.clone(), self.prefetches.clone(), self.cache.clone());
+        self.runtime.spawn(async move {
+            let _room = prefetches.acquire_owned().await;
+            let Some(client) = bulk.client() else { return };
+            let bytes = if keep { get(client, cache, (None, part)).await } else { fetch(client, part).await };
+            tell.send_replace(bytes.ok());
         });
     }
 }
@@ -95,15 +123,16 @@ async fn put(client: Option<SlicesClient<Channel>>, put: PutSlice) -> Result<Vec
 async fn get_all(
     client: Option<SlicesClient<Channel>>,
     cache: Cache<PartKey, Bytes>,
-    parts: Vec<SlicePart>,
+    parts: Vec<Wanted>,
 ) -> Result<Vec<Bytes>, SliceFault> {
     let client = client.ok_or(SliceFault::Unreachable)?;
     let mut getting = tokio::task::JoinSet::new();
-    for (at, part) in parts.iter().cloned().enumerate() {
+    let mut got = vec![Bytes::new(); parts.len()];
+    for (at, part) in parts.into_iter().enumerate() {
         let (client, cache) = (client.clone(), cache.clone());
         getting.spawn(async move { (at, get(client, cache, part).await) });
     }
-    let mut got = vec![Bytes::new(); parts.len()];
+
     while let Some(done) = getting.join_next().await {
         let (at, outcome) = done.map_err(|_| SliceFault::Unreachable)?;
         got[at] = outcome?;
@@ -112,27 +141,33 @@ async fn get_all(
 }
 
 async fn get(
-    mut client: SlicesClient<Channel>,
+    client: SlicesClient<Channel>,
     cache: Cache<PartKey, Bytes>,
-    part: SlicePart,
+    (claim, part): Wanted,
 ) -> Result<Bytes, SliceFault> {
-    let key = (part.id, part.at, part.len);
-    if let Some(bytes) = cache.get(&key) {
-        return Ok(bytes);
+    let key = key(&part);
+    let known = match claim {
+        Some(claim) => claim.wait().await,
+        None => cache.get(&key),
+    };
+    match known {
+        Some(bytes) => Ok(bytes),
+        None => fetch(client, part).await.inspect(|bytes| cache.insert(key, bytes.clone())),
     }
+}
+
+async fn fetch(mut client: SlicesClient<Channel>, part: SlicePart) -> Result<Bytes, SliceFault> {
     let get = GetSlice { id: part.id, at: part.at, len: part.len, nodes: part.nodes };
     let got = client.get(v1::GetSlice::from(get)).await.map_err(|_| SliceFault::Unreachable)?;
     match SliceBytes::try_from(got.into_inner()) {
-        Ok(Ok(got)) if got.data().len() == key.2 as usize => {
+        Ok(Ok(got)) if got.data().len() == part.len as usize => {
             if !got.is_whole() {
-                tracing::warn!(slice = %key.0, "bytes changed on their way from the node: they are asked for again");
+                tracing::warn!(slice = %part.id, "bytes changed on their way from the node: they are asked for again");
                 return Err(SliceFault::Unreachable);
             }
             let data = got.into_data();
             // The bytes are a part of their receive buffer, and keep the whole buffer in memory.
-            let data = if data.len() < RECEIVED_WITH { Bytes::copy_from_slice(&data) } else { data };
-            cache.insert(key, data.clone());
-            Ok(data)
+            Ok(if data.len() < RECEIVED_WITH { Bytes::copy_from_slice(&data) } else { data })
         }
         Ok(Err(failure)) => Err(failure.problem.into()),
         Ok(Ok(_)) | Err(_) => Err(SliceFault::Unreachable),

@@ -73,7 +73,7 @@ impl Drop for OpenFile<'_> {
 
 impl Tree {
     /// The cache that suits a client without a kernel.
-    pub const CACHING: Caching = Caching { bytes: 16 << 20, listings: false };
+    pub const CACHING: Caching = Caching { bytes: 16 << 20, guesses: false };
 
     /// Returns the tree for the user who runs this process. The client must have a link.
     pub fn new(client: Arc<Client>) -> Tree {

@@ -59,6 +59,13 @@ impl Mistakes {
                 }
                 return Heard::PassOn([message].into_iter().chain(late).collect());
             }
+            (
+                Planted::LayoutOutlivesChange,
+                ToMount::Answer { id, reply: Reply::Done(Answer::Layout(mut layout)), facts },
+            ) => {
+                layout.content = layout.content.next();
+                ToMount::Answer { id, reply: Reply::Done(Answer::Layout(layout)), facts }
+            }
             (Planted::ForgottenOpen, ToMount::WhoHolds { round, .. }) => {
                 return Heard::Answer(ToNode::Holds { round, inos: Vec::new() });
             }

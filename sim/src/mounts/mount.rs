@@ -198,6 +198,7 @@ impl Mount {
                 let delay = scene.rng.delay(scene.net.delay_us + 500);
                 scene.after(delay, Event::PutArrives(mount, incarnation, call, id, data, file));
             }
+            Output::Prefetch { .. } => scene.count("slice wanted ahead"),
             Output::Get { call, parts } => {
                 let delay = scene.rng.delay(scene.net.delay_us + 100);
                 scene.after(delay, Event::GetArrives(mount, incarnation, call, parts));

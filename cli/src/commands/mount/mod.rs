@@ -53,7 +53,8 @@ pub(crate) struct Mount {
     /// after this time without an answer, a soft mount gives its programs ETIMEDOUT; a hard one (the default) logs that
     /// and waits on; wait=SECONDS (15) for the first answer; noexec; cache=SIZE (256M) of memory for names,
     /// attributes and data; secret=FILE, key=FILE, plaintext; durable=op|close|fsync: every change waits for the
-    /// disks (the default), or the mount works ahead and only close and fsync wait, or only fsync
+    /// disks (the default), or the mount works ahead and only close and fsync wait, or only fsync; parallel_writes:
+    /// writers to one file do not wait for each other (a program that maps a file while it writes to it may hang)
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<String>,
     /// Use this invitation from `baton invite` first. Later mounts find the key that it has admitted
@@ -105,7 +106,7 @@ impl Mount {
         let options = MountOptions { source, ..options };
         let mountpoint = fuse::prepare(Path::new(&mountpoint), &options)?;
         let client = Client::new(ClientOptions { client: names::client(&mountpoint), patience });
-        client.set_caching(Caching { bytes: cache / 2, listings: true });
+        client.set_caching(Caching { bytes: cache / 2, guesses: true });
         client.set_durable(durable);
         let grpc = GrpcOptions {
             addresses: addresses.clone(),

@@ -175,7 +175,8 @@ fn layout(flow: &mut Flow<'_>, ino: Ino, offset: u64, len: u32) -> Step<Vec<Piec
     }
 }
 
-fn parts(pieces: &[Piece]) -> Vec<SlicePart> {
+/// Returns the parts of slices among these pieces.
+pub(crate) fn parts(pieces: &[Piece]) -> Vec<SlicePart> {
     pieces
         .iter()
         .filter_map(|piece| match &piece.source {

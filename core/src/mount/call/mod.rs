@@ -4,7 +4,7 @@ mod code;
 mod flow;
 mod progress;
 
-pub(super) use code::End;
+pub(super) use code::{End, parts};
 pub(super) use flow::Want;
 pub(super) use progress::{Next, Running};
 

@@ -1,6 +1,6 @@
 //! The copy of one object: its records, and the kernel's knowledge that rests on them.
 
-use crate::meta::{Entry, Record, Value};
+use crate::meta::{Entry, Inode, Record, Value};
 use crate::types::{Ino, Object};
 
 /// The most records that are kept of one object.
@@ -90,6 +90,13 @@ impl Held {
     /// Returns the object that the name stands for.
     pub(crate) fn found(&self) -> Option<Ino> {
         self.entry().map(|entry| entry.ino)
+    }
+
+    pub(super) fn inode(&self) -> Option<&Inode> {
+        self.records.iter().find_map(|record| match record {
+            Record::Value(_, Some(Value::Inode(inode))) => Some(inode),
+            _ => None,
+        })
     }
 
     pub(super) fn entry(&self) -> Option<&Entry> {

@@ -27,12 +27,13 @@ use super::io::{Caching, Output, Stats};
 use super::records::Records;
 use crate::limits::{COPIES_OF_MOUNT_MAX, FORGOTTEN_AT_ONCE, LISTING_MAX};
 use crate::meta::ops::ReadDir;
-use crate::meta::{Answer, Fact, Inode, Query, Record, Value};
+use crate::meta::{Answer, Fact, Inode, Query, Record};
 use crate::session::{Reply, ToNode};
 use crate::types::{Cred, Ino, Kind, Object};
 use lease::Lease;
 use messages::Messages;
 use std::collections::{BTreeMap, btree_map};
+use std::ops::Range;
 
 /// A copy that was not used for this long is given back.
 const UNUSED_US: u64 = 30_000_000;
@@ -108,10 +109,13 @@ impl Copies {
     }
 
     pub(super) fn inode(&self, ino: Ino) -> Option<&Inode> {
-        self.held.get(&Object::Whole(ino))?.records().iter().find_map(|record| match record {
-            Record::Value(_, Some(Value::Inode(inode))) => Some(inode),
-            _ => None,
-        })
+        self.held.get(&Object::Whole(ino))?.inode()
+    }
+
+    /// Returns the known inodes with these numbers.
+    pub(super) fn inodes(&self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &Inode)> {
+        let copies = self.held.range(Object::Whole(inos.start)..Object::Whole(inos.end));
+        copies.filter_map(|(object, held)| Some((object.ino(), held.inode()?)))
     }
 
     /// Returns the objects of a file or directory of which there are copies.
@@ -138,17 +142,29 @@ impl Copies {
         let is_held = self.lease.is_valid(now) && query.about().is_some_and(|about| self.use_copy(&about, now));
         let is_own = || query.subject().is_some_and(|ino| own.holds(ino));
         let reply = if is_held || is_own() { answer::answer(&self.held, own, cred, query) } else { None };
-        match reply {
-            Some(_) => self.stats.answered_here += 1,
-            None => self.stats.asked += 1,
-        }
-        reply
+        reply.inspect(|_| self.stats.answered_here += 1)
+    }
+
+    /// Answers a question that rests on nothing but the copy of an inode.
+    pub(super) fn answer_by_inode<T>(
+        &mut self,
+        ino: Ino,
+        now: u64,
+        answer: impl FnOnce(&Inode) -> Option<T>,
+    ) -> Option<T> {
+        let held = self.held.get_mut(&Object::Whole(ino)).filter(|_| self.lease.is_valid(now))?;
+        held.used = now;
+        answer(held.inode()?).inspect(|_| self.stats.answered_here += 1)
+    }
+
+    pub(super) fn count_asked(&mut self) {
+        self.stats.asked += 1;
     }
 
     /// Whether the answer to a question should bring copies. Copies that protect the kernel's pages have room that no
     /// others may take.
     pub(super) fn want(&mut self, query: &Query, for_pages: bool, now: u64) -> bool {
-        if !for_pages && query.about().is_none() || !self.caching.listings && matches!(query, Query::ReadDir(_)) {
+        if !for_pages && query.about().is_none() || !self.caching.guesses && matches!(query, Query::ReadDir(_)) {
             return false;
         }
         self.lease.will_be_used(now);
@@ -229,12 +245,12 @@ impl Copies {
             return false;
         }
         for fact in facts {
-            let shrinks = fact.shrinks();
+            let is_of_use = !fact.shrinks() && !fact.is_rights_of_file();
             let Fact { object, record } = fact;
             if is_leaving(&object) || self.messages.are_giving_back(&object) {
                 continue;
             }
-            self.keep(object, Some(record).filter(|_| !shrinks), Held::new, now);
+            self.keep(object, Some(record).filter(|_| is_of_use), Held::new, now);
             self.ended.next();
         }
         true

@@ -109,13 +109,13 @@ fn a_walk_that_stops_has_little_asked_in_vain() {
 fn names_that_are_looked_up_in_a_row_come_by_the_page() {
     let mut reader = Reader::new(&[3_000]);
     (0..1_500).chain((1_500..3_000).rev()).for_each(|number| reader.look_up(number));
-    assert_eq!(reader.round_trips, 3 * 5);
+    assert_eq!(reader.round_trips, 4 + 3, "four names show the pattern, and three pages follow");
 }
 
 #[test]
 fn a_directory_larger_than_the_cache_comes_by_the_page_and_names_in_use_stay() {
     let mut reader = Reader::new(&[20_000]);
-    reader.script.mount.set_caching(Caching { bytes: 8 << 20, listings: true });
+    reader.script.mount.set_caching(Caching { bytes: 8 << 20, guesses: true });
     for number in 0..20_000 {
         reader.look_up(number);
         assert!(reader.script.mount.stats().copies < 25_000);
@@ -131,7 +131,22 @@ fn a_directory_larger_than_the_cache_comes_by_the_page_and_names_in_use_stay() {
 #[test]
 fn the_listings_of_a_command_bring_no_copies() {
     let mut reader = Reader::new(&[5, 5]);
-    reader.script.mount.set_caching(Caching { listings: false, ..Caching::default() });
+    reader.script.mount.set_caching(Caching { guesses: false, ..Caching::default() });
     assert_eq!(reader.walk(Ino::ROOT), reader.questions);
     assert_eq!(reader.script.mount.stats().copies, 0);
+}
+
+#[test]
+fn the_pages_of_a_long_listing_are_asked_for_ahead_and_each_once() {
+    let mut reader = Reader::new(&[6_000]);
+    let mut listed = Vec::<crate::meta::DirEntry>::new();
+    while listed.len() < 6_000 {
+        let after = listed.last().map_or(Cookie(0), |last| last.cookie);
+        let Answer::Listing { entries, .. } = reader.ask(ReadDir { ino: Ino::ROOT, after, max: 192, attrs: true })
+        else {
+            panic!()
+        };
+        listed.extend(entries);
+    }
+    assert_eq!((reader.script.mount.stats().asked, reader.questions), (2, 7));
 }

@@ -40,7 +40,11 @@ fn fact(object: Object, key: Key, value: Option<Value>) -> Fact {
 }
 
 pub(super) fn of_file() -> Vec<Fact> {
-    vec![fact(WHOLE, Key::Inode(Ino(5)), Some(Value::Inode(inode(Kind::File, 0o666))))]
+    of_file_with(0)
+}
+
+pub(super) fn of_file_with(size: u64) -> Vec<Fact> {
+    vec![fact(WHOLE, Key::Inode(Ino(5)), Some(Value::Inode(Inode { size, ..inode(Kind::File, 0o666) })))]
 }
 
 pub(super) fn name(text: &str) -> Name {

@@ -1,6 +1,6 @@
 //! Conversations about the pages that a kernel keeps.
 
-use super::copies::{WHOLE, of_file, stat};
+use super::copies::{WHOLE, of_file_with, stat};
 use super::*;
 use crate::meta::Fact;
 
@@ -12,6 +12,11 @@ fn with_a_page() -> Script {
     assert_eq!(s.forgets(), [], "there is a copy");
     s.out.clear();
     s
+}
+
+/// Facts about a file with all pages of these tests. The mount would answer a read beyond the end by itself.
+fn of_file() -> Vec<Fact> {
+    of_file_with(1 << 20)
 }
 
 fn page(at: u64) -> Part {

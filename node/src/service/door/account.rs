@@ -1,6 +1,6 @@
 //! Everything that one principal's connections to this node share: the quotas, and the bytes that may be fetched.
 //!
-//! A slice does not say which files it is in. So a principal may fetch exactly those parts of slices that this node has
+//! A slice does not say which files it is in. So a principal may fetch only those bytes of slices that this node has
 //! lately shown it in a layout, for which the machine has checked the rights. Any other part counts as missing. An
 //! honest mount then asks for the layout again, as it does when a slice has been replaced.
 
@@ -8,7 +8,7 @@ use crate::unpoisoned::unpoisoned;
 use baton_core::meta::{Answer, PieceSource};
 use baton_core::session::{Reply, ToMount};
 use baton_core::types::{Principal, Rights, SliceId};
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use tokio::sync::Semaphore;
 
@@ -29,7 +29,7 @@ pub(crate) struct Account {
     pub(super) streams: Arc<Semaphore>,
     pub(super) requests: Arc<Semaphore>,
     /// The parts that were shown last, and those before them.
-    shown: Mutex<[HashSet<Part>; 2]>,
+    shown: Mutex<[BTreeSet<Part>; 2]>,
 }
 
 impl Account {
@@ -54,7 +54,10 @@ impl Account {
         }
     }
 
+    /// Whether these bytes lie within one part that was shown.
     pub(crate) fn was_shown(&self, id: SliceId, at: u32, len: u32) -> bool {
-        unpoisoned(self.shown.lock()).iter().any(|parts| parts.contains(&(id, at, len.into())))
+        let end = u64::from(at) + u64::from(len);
+        let covers = |&(_, from, shown): &Part| end <= u64::from(from) + shown;
+        unpoisoned(self.shown.lock()).iter().any(|parts| parts.range((id, 0, 0)..=(id, at, u64::MAX)).rev().any(covers))
     }
 }

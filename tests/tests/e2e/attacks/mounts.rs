@@ -18,6 +18,8 @@ fn foreign_slices_cannot_be_put_named_read_or_replaced() {
     let file = ino(mount.path("in/own"));
     let (foreign, shown) = (victim.first_part(ino(mount.path("out"))), eve.first_part(file));
     assert!(victim.gets(&foreign) && eve.gets(&shown));
+    assert!(eve.gets(&GetSlice { at: 1, len: shown.len - 1, ..shown.clone() }));
+    assert!(!eve.gets(&GetSlice { at: 1, ..shown.clone() }));
     assert!(!eve.gets(&foreign) && !eve.gets(&GetSlice { len: shown.len + 1, ..shown }));
     site.logged("guest eve", "Slices/Get");
 

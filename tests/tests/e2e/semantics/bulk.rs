@@ -2,6 +2,8 @@
 
 use super::caches::sum_without;
 use baton_tests::harness::{Cluster, Delay, Mount, Place, eventually_ok, number_from_env, sh};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
 /// On a busy machine a lease may run out in the middle of a look. So new mounts try again, for this long.
@@ -92,4 +94,44 @@ fn a_walk_far_from_the_nodes_waits_for_few_of_its_directories() {
         println!("ls -lR took {took:?}, and waited for {asked} answers");
         (1..15).contains(&asked).then_some(()).ok_or(format!("{asked} questions are too many"))
     });
+}
+
+#[test]
+fn readers_far_from_the_nodes_ask_for_few_of_their_bytes_and_see_changes() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "read");
+    let made = "mkdir made; cd made; seq 100 | split -l 1; head -c 24M /dev/urandom > long; baton put . $T >&2";
+    let sum = place.sh(&format!("{made}; cat * | cksum"));
+    let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
+    let mount = eventually_ok(TRIES_FOR, || {
+        let mount = Mount::start_with(&far, &["--metrics", "127.0.0.1:0"]);
+        let began = Instant::now();
+        assert_eq!(sh(mount.dir(), "cat read/* | cksum"), sum);
+        let asked = metric(&mount, "asked_total");
+        println!("cat took {:?}, and asked {asked} questions", began.elapsed());
+        if asked < 40 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
+    });
+    let change = "for f in xab long; do printf y | dd of=$f conv=notrunc status=none; done; cat * | cksum";
+    let changed = sh(&cluster.mount().path("read"), change);
+    assert_ne!(changed, sum);
+    assert_eq!(sh(mount.dir(), "cat read/* | cksum"), changed);
+}
+
+#[test]
+fn writers_to_one_file_do_not_wait_for_each_other() {
+    let cluster = Cluster::start();
+    let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
+    let mount = Mount::start_with(&far, &["-o", "parallel_writes", "--metrics", "127.0.0.1:0"]);
+    let file = &File::create(mount.path("image")).unwrap();
+    file.set_len(8).unwrap();
+    eventually_ok(TRIES_FOR, || {
+        let at_once = std::thread::scope(|scope| {
+            let writers =
+                Vec::from_iter((0..8).map(|me| scope.spawn(move || file.write_all_at(&[me], me.into()).unwrap())));
+            let looks = std::iter::repeat_with(|| metric(&mount, "calls_waiting"));
+            looks.take_while(|_| writers.iter().any(|writer| !writer.is_finished())).max()
+        });
+        (at_once > Some(4)).then_some(()).ok_or(format!("most writes are under way at once, and not {at_once:?}"))
+    });
+    assert_eq!(std::fs::read(mount.path("image")).unwrap(), [0, 1, 2, 3, 4, 5, 6, 7]);
 }

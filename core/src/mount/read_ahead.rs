@@ -1,0 +1,136 @@
+//! # Bytes that a program is about to read
+//!
+//! A read takes two round trips: one for the layout, and one for the slices. The mount starts them early in three cases:
+//!
+//! * **A program opens a short file.** Its bytes are asked for with the open.
+//! * **It opens short files that were made together** (`grep -r`, `cp -r`, a build). The known files with the next
+//!   inode numbers are asked for too.
+//! * **It reads a file in order.** The mount stays as far ahead as the program has come, up to [`AHEAD_MAX`].
+//!
+//! The inputs are opens and reads, and the outputs are questions for layouts. The answers go into [`Layouts`], and the
+//! shell fetches their slices. These questions bring no copies, so a wrong guess causes no recall.
+//!
+//! Invariant: at most [`UNDER_WAY_MAX`] guesses are unanswered, with at most [`SHORT_BYTES_MAX`] of short files.
+
+use super::copies::Copies;
+use super::layouts::{Layouts, WINDOW, Window, window_of};
+use crate::limits::{FILE_SIZE_MAX, INLINE_WRITE_MAX};
+use crate::meta::ops::ReadLayout;
+use crate::meta::{Inode, Layout, PieceSource};
+use crate::types::{Ino, Kind};
+use std::collections::{BTreeMap, VecDeque};
+
+const UNDER_WAY_MAX: usize = 64;
+/// Short files travel on the stream of all other answers, which they must not hold up.
+const SHORT_BYTES_MAX: u64 = 128 << 10;
+/// Short files are asked for in groups of this many inode numbers.
+const GROUP: u64 = 16;
+/// The number of other files nearby that must have been opened, and the time for that.
+const NEIGHBOURS: usize = 2;
+const PATTERN_US: u64 = 1_000_000;
+/// The most bytes ahead of one reader: the flow-control window of a connection.
+const AHEAD_MAX: u64 = 8 * WINDOW;
+/// The bytes for which a reader gets no guesses, after a layout has brought much data itself.
+const PAUSE: u64 = 16 * WINDOW;
+/// The most opens and readers that are remembered.
+const RECENT_MAX: usize = 16;
+
+#[derive(Default)]
+pub(super) struct ReadAhead {
+    pub(super) layouts: Layouts,
+    /// The short files that were opened last, and when.
+    opened: VecDeque<(Ino, u64)>,
+    readers: VecDeque<Reader>,
+    /// The unanswered guesses, each with the size of its file if that is short.
+    under_way: BTreeMap<Window, u64>,
+}
+
+/// A run of reads: the offsets at which it began, up to which it has come, and up to which the mount has asked.
+struct Reader {
+    ino: Ino,
+    began: u64,
+    reached: u64,
+    asked: u64,
+}
+
+/// Returns the memory for layouts: the eighth of the cache that the copies leave free.
+fn room(copies: &Copies) -> usize {
+    copies.caching.bytes / 8
+}
+
+fn is_short(inode: &Inode) -> bool {
+    inode.kind == Kind::File && (1..=INLINE_WRITE_MAX as u64).contains(&inode.size)
+}
+
+impl ReadAhead {
+    /// Notes that a file was opened for reading, and returns the guesses.
+    pub(super) fn opened(&mut self, ino: Ino, copies: &Copies, now: u64) -> Vec<ReadLayout> {
+        let Some(opened) = copies.inode(ino).filter(|inode| is_short(inode)) else { return Vec::new() };
+        self.opened.retain(|(other, at)| *other != ino && now <= at + PATTERN_US);
+        let near = self.opened.iter().filter(|(other, _)| other.0.abs_diff(ino.0) <= 2 * GROUP).count();
+        let mut files = vec![(ino, opened)];
+        if near >= NEIGHBOURS {
+            let group = ino.0 - ino.0 % GROUP;
+            let around = copies.inodes(Ino(group.saturating_sub(GROUP))..Ino(group + 2 * GROUP));
+            // The program may read files with the same rights, so no node has to refuse a guess.
+            let rights = |inode: &Inode| (inode.uid, inode.gid, inode.mode);
+            // In a small cache, the files of the three groups must not push each other out.
+            let longest = room(copies) as u64 / (8 * GROUP);
+            files.extend(
+                around.filter(|(_, inode)| is_short(inode) && inode.size <= longest && rights(inode) == rights(opened)),
+            );
+        }
+        self.opened.push_front((ino, now));
+        self.opened.truncate(RECENT_MAX);
+        files.retain(|(file, inode)| self.layouts.get((*file, 0), inode).is_none());
+        files.sort_by_key(|(file, _)| file.0.abs_diff(ino.0));
+        files.into_iter().filter_map(|(file, inode)| self.guess((file, 0), inode.size)).collect()
+    }
+
+    /// Notes a read, and returns the guesses.
+    pub(super) fn read(&mut self, &ReadLayout { ino, offset, len }: &ReadLayout, copies: &Copies) -> Vec<ReadLayout> {
+        let size = copies.inode(ino).map_or(FILE_SIZE_MAX, |inode| inode.size);
+        let end = offset.saturating_add(len.into());
+        if end >= size {
+            return Vec::new();
+        }
+        // One read of the kernel may overtake another.
+        let goes_on = |reader: &Reader| reader.ino == ino && reader.reached.abs_diff(offset) <= 2 * u64::from(len);
+        let known = self.readers.iter().position(goes_on).and_then(|at| self.readers.remove(at));
+        let Reader { began, reached, asked, .. } =
+            known.unwrap_or(Reader { ino, began: offset, reached: end, asked: 0 });
+        let reached = reached.max(end);
+        let from = asked.max(reached).next_multiple_of(WINDOW);
+        let to = size.min(reached + offset.saturating_sub(began).min(AHEAD_MAX));
+        self.readers.push_front(Reader { ino, began, reached, asked: asked.max(to) });
+        self.readers.truncate(RECENT_MAX);
+        (from..to).step_by(WINDOW as usize).filter_map(|offset| self.guess((ino, offset), 0)).collect()
+    }
+
+    fn guess(&mut self, window @ (ino, offset): Window, short: u64) -> Option<ReadLayout> {
+        let has_room =
+            || self.under_way.len() < UNDER_WAY_MAX && self.under_way.values().sum::<u64>() + short <= SHORT_BYTES_MAX;
+        if self.under_way.contains_key(&window) || !has_room() {
+            return None;
+        }
+        self.under_way.insert(window, short);
+        Some(ReadLayout { ino, offset, len: WINDOW as u32 })
+    }
+
+    /// Whether the layout for this read is on its way.
+    pub(super) fn awaits(&self, read: &ReadLayout) -> bool {
+        self.under_way.contains_key(&window_of(read))
+    }
+
+    /// Takes the answer to a guess. A failed one has no layout.
+    pub(super) fn answered(&mut self, guess: &ReadLayout, layout: Option<Layout>, copies: &Copies) {
+        self.under_way.remove(&window_of(guess));
+        let Some(layout) = layout else { return };
+        let inline = layout.pieces.iter().filter(|piece| matches!(piece.source, PieceSource::Inline(_)));
+        if inline.map(|piece| piece.len).sum::<u64>() > SHORT_BYTES_MAX {
+            let readers = self.readers.iter_mut().filter(|reader| reader.ino == guess.ino);
+            readers.for_each(|reader| reader.began = reader.reached + PAUSE);
+        }
+        self.layouts.keep(window_of(guess), layout, room(copies));
+    }
+}

@@ -1,0 +1,59 @@
+//! The way of file data through the machine: guesses go out, and their layouts answer later reads.
+
+use super::MountMachine;
+use super::call::{Call, CallId, parts};
+use super::io::{Output, SliceFault};
+use super::read_ahead::ReadAhead;
+use super::under_way::READ_AHEAD;
+use crate::meta::ops::ReadLayout;
+use crate::meta::{Answer, Query};
+use crate::session::Reply;
+use crate::types::Cred;
+use bytes::Bytes;
+
+impl MountMachine {
+    /// Asks for the bytes that are likely to be read after this call.
+    pub(super) fn guess_after(&mut self, call: &Call, cred: &Cred) {
+        let guesses = match *call {
+            _ if !self.copies.caching.guesses => return,
+            Call::Open { ino, read: true, .. } => self.read_ahead.opened(ino, &self.copies, self.now),
+            Call::Read { ino, offset, len, .. } => self.read_ahead.read(&ReadLayout { ino, offset, len }, &self.copies),
+            _ => return,
+        };
+        for guess in guesses {
+            self.ask_node(READ_AHEAD, cred.clone(), guess.into(), false);
+        }
+    }
+
+    pub(super) fn layout_came(&mut self, guess: &ReadLayout, reply: Reply) {
+        let layout = if let Reply::Done(Answer::Layout(layout)) = reply { Some(layout) } else { None };
+        if let Some(layout) = &layout {
+            let keep = layout.size <= self.copies.caching.bytes as u64 / 2;
+            self.out.extend(parts(&layout.pieces).into_iter().map(|part| Output::Prefetch { part, keep }));
+        }
+        self.read_ahead.answered(guess, layout, &self.copies);
+        self.wake();
+    }
+
+    /// Answers a question for a layout, if the mount has a copy of the file and the layout of that version.
+    pub(super) fn known_layout(&mut self, query: &Query) -> Option<Reply> {
+        let Query::ReadLayout(read) = query else { return None };
+        if self.delegations.records.holds(read.ino) {
+            return None;
+        }
+        let layout =
+            self.copies.answer_by_inode(read.ino, self.now, |inode| self.read_ahead.layouts.answer(read, inode));
+        layout.map(|layout| Reply::Done(Answer::Layout(layout)))
+    }
+
+    pub(super) fn parts_came(&mut self, call: CallId, outcome: Result<Vec<Bytes>, SliceFault>) {
+        if outcome.is_err() {
+            // The slices may have moved, so the next attempt needs a new layout.
+            self.session.withdraw_question(READ_AHEAD);
+            self.read_ahead = ReadAhead::default();
+            self.wake();
+        }
+        let now = self.now;
+        self.go_on(call, |running| running.parts_came(outcome, now));
+    }
+}

@@ -1,0 +1,186 @@
+//! Programs that read files, and the round trips that they wait for.
+
+use super::*;
+use crate::meta::testing::{World, slice};
+use crate::meta::{Recording, Step, Txn};
+use crate::types::Object;
+
+const MIB: u32 = 1 << 20;
+
+/// A mount whose node answers from a real tree, and gives out all copies.
+struct Reader {
+    script: Script,
+    world: World,
+    round_trips: usize,
+    /// The files whose layouts were asked for.
+    asked: Vec<Ino>,
+    prefetched: Vec<SlicePart>,
+    fault: Option<SliceFault>,
+}
+
+/// Returns a part of a slice, in which each byte depends on its place in the long file.
+fn bytes(offset: u32, len: u32) -> Bytes {
+    (offset..offset + len).map(|at| (at % 251) as u8).collect()
+}
+
+impl Reader {
+    fn new() -> Reader {
+        let mut script = Script::connected();
+        script.says(ToMount::Lease { sent: script.now, lasts: 600_000, date: TODAY, delegates: false });
+        Reader { script, world: World::new(), round_trips: 0, asked: Vec::new(), prefetched: Vec::new(), fault: None }
+    }
+
+    /// Makes a file that contains its name, and that the mount has seen.
+    fn short(&mut self, name: &str, mode: u16) -> Ino {
+        let ino = self.world.file_of(&Cred::ROOT, name, mode);
+        self.world.write(ino, 0, name.as_bytes());
+        self.stat(ino)
+    }
+
+    /// Makes a file of 24 slices.
+    fn long(&mut self) -> Ino {
+        let ino = self.world.file("long");
+        for number in 1..=24 {
+            let data = WriteData::Slice(slice(number, MIB));
+            self.world.run(&Cred::ROOT, Write { ino, at: WriteAt::End, data, kill_suid: false }).unwrap();
+        }
+        self.stat(ino)
+    }
+
+    fn stat(&mut self, ino: Ino) -> Ino {
+        self.call(Call::Ask(GetAttr { ino }.into()));
+        self.round_trips = 0;
+        ino
+    }
+
+    fn open(&mut self, ino: Ino) {
+        self.call(Call::Open { ino, read: true, write: false, exec: false });
+    }
+
+    fn read(&mut self, ino: Ino, offset: u32, len: u32) -> Bytes {
+        let Done::Data(pieces) = self.call(Call::Read { ino, offset: offset.into(), len, pages: false }) else {
+            panic!()
+        };
+        pieces.concat().into()
+    }
+
+    /// Makes a call. Slices come at once. If the program still has to wait, the node answers all questions so far.
+    fn call(&mut self, call: Call) -> Done {
+        self.script.call(call);
+        loop {
+            let next = self.script.out.extract_if(.., |output| !matches!(output, Output::Tell(_))).next();
+            match next {
+                Some(Output::Respond { outcome, .. }) => return outcome.unwrap(),
+                Some(Output::Prefetch { part, .. }) => self.prefetched.push(part),
+                Some(Output::Get { call, parts }) => {
+                    let parts = parts.iter().map(|part| bytes((part.id.number as u32 - 1) * MIB + part.at, part.len));
+                    self.script.give(Input::Got { call, outcome: self.fault.take().map_or(Ok(parts.collect()), Err) });
+                }
+                Some(Output::Forget(what)) => self.script.give(Input::Forgot { what, knew: true }),
+                Some(other) => panic!("{other:?}"),
+                None => self.round_trip(),
+            }
+        }
+    }
+
+    fn round_trip(&mut self) {
+        assert!(!self.script.out.is_empty(), "the program waits for nothing");
+        self.round_trips += 1;
+        for message in self.script.told() {
+            let ToNode::Ask { id, query, keep, .. } = message else { continue };
+            let recording = Recording::new(&self.world.store);
+            let reply = Reply::Done(query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap());
+            let facts = if keep { recording.facts(&query) } else { Vec::new() };
+            self.asked.extend(query.subject().filter(|_| matches!(query, Query::ReadLayout(_))));
+            self.script.says(ToMount::Answer { id, reply, facts });
+        }
+    }
+}
+
+#[test]
+fn a_short_file_comes_with_the_open() {
+    let mut reader = Reader::new();
+    let file = reader.short("abcdef", 0o644);
+    reader.open(file);
+    reader.round_trip();
+    assert_eq!([(0, 99), (2, 3), (6, 1)].map(|(at, len)| reader.read(file, at, len)), ["abcdef", "cde", ""]);
+    assert_eq!((reader.round_trips, reader.asked), (1, vec![file]));
+}
+
+#[test]
+fn a_kept_layout_answers_nothing_after_a_change_or_without_a_lease() {
+    for is_recalled in [true, false] {
+        let mut reader = Reader::new();
+        let file = reader.short("old", 0o644);
+        reader.open(file);
+        assert_eq!(reader.read(file, 0, 3), "old");
+        match is_recalled {
+            true => reader.script.says(ToMount::Recall(vec![Object::Whole(file)])),
+            false => reader.script.wait(600_000),
+        }
+        reader.world.write(file, 0, b"new");
+        assert_eq!(reader.read(file, 0, 3), "new");
+        reader.stat(file);
+        assert_eq!(reader.script.mount.stats().copies, u64::from(is_recalled));
+        assert_eq!(reader.read(file, 0, 3), "new");
+    }
+}
+
+#[test]
+fn short_files_come_in_groups_and_each_once_but_none_with_other_rights() {
+    let mut reader = Reader::new();
+    reader.short("private", 0o600);
+    let files = Vec::from_iter((0..200).map(|number| reader.short(&number.to_string(), 0o644)));
+    for (number, file) in files.iter().enumerate().rev() {
+        reader.open(*file);
+        assert_eq!(reader.read(*file, 0, 9), number.to_string());
+    }
+    reader.asked.sort();
+    assert_eq!(reader.asked, files);
+    assert!(reader.round_trips <= 10, "{}", reader.round_trips);
+}
+
+#[test]
+fn a_long_file_is_fetched_ahead_of_its_reader() {
+    const LEN: u32 = 3 << 17;
+    let mut reader = Reader::new();
+    let file = reader.long();
+    for at in (0..24 * MIB).step_by(LEN as usize) {
+        assert!(reader.read(file, at, LEN) == bytes(at, LEN), "at {at}");
+    }
+    assert_eq!(Vec::from_iter(reader.prefetched.iter().map(|part| part.id.number)), Vec::from_iter(2..=24));
+    assert!(reader.round_trips <= 10, "{}", reader.round_trips);
+}
+
+#[test]
+fn random_reads_start_no_guesses() {
+    let mut reader = Reader::new();
+    let file = reader.long();
+    for step in 0..200 {
+        reader.read(file, step * 2_503 % 6_144 * 4_096, 4_096);
+    }
+    assert_eq!((reader.asked.len(), reader.prefetched.len()), (200, 0));
+}
+
+#[test]
+fn a_read_that_misses_a_slice_asks_for_a_new_layout() {
+    let mut reader = Reader::new();
+    let file = reader.long();
+    (0..4).for_each(|at| drop(reader.read(file, at * MIB, MIB)));
+    for (fault, round_trips) in [(None, 0), (Some(SliceFault::Missing), 1)] {
+        (reader.fault, reader.round_trips) = (fault, 0);
+        assert_eq!((reader.read(file, 3 * MIB, 9), reader.round_trips), (bytes(3 * MIB, 9), round_trips));
+    }
+}
+
+#[test]
+fn a_long_file_of_small_writes_does_not_crowd_the_stream() {
+    let mut reader = Reader::new();
+    let file = reader.world.file("log");
+    (0..18).for_each(|step| reader.world.write(file, step * u64::from(MIB / 3 + 1), &[7; 60_000]));
+    for at in 0..5 {
+        reader.read(file, at * MIB, MIB);
+    }
+    reader.stat(file);
+    assert_eq!(reader.asked.len(), 5 + 1);
+}
