@@ -14,6 +14,10 @@ use std::collections::BTreeMap;
 /// The sessions whose mounts are connected to this node.
 pub(super) type Connected = BTreeMap<SessionId, Conn>;
 
+/// The time between two writes of the state store, unless many changes wait. Each write costs much by itself, and a
+/// record that changes again meanwhile is written only once.
+const STORE_US: u64 = 1_000_000;
+
 pub(super) struct Here {
     pub(super) now: Now,
     pub(super) consensus: Consensus,
@@ -21,6 +25,8 @@ pub(super) struct Here {
     pub(super) reports: Reports,
     /// The principals of the mounts' connections.
     pub(super) principals: BTreeMap<Conn, Principal>,
+    /// The time from which the state store gets the next changes.
+    stores_from: u64,
 }
 
 impl Here {
@@ -36,7 +42,7 @@ impl Here {
         out.push(Output::Keeps(newest_of(&recovered.entries)));
         let state = State::new(recovered.base.clone(), recovered.stored, config.speaks, config.extents_at_once);
         let consensus = Consensus::new(config, recovered, listed, now.mono)?;
-        Ok(Here { now, consensus, state, reports: Reports::default(), principals: BTreeMap::new() })
+        Ok(Here { now, consensus, state, reports: Reports::default(), principals: BTreeMap::new(), stores_from: 0 })
     }
 
     pub(super) fn mono(&self) -> u64 {
@@ -171,8 +177,18 @@ impl Here {
         }
     }
 
+    /// Stores the changes now and then, or at once if followers may need the state.
+    pub(super) fn tick_store(&mut self, out: &mut Outbox) {
+        if self.mono() >= self.stores_from || self.consensus.needs_storing(self.applied()) {
+            self.store(out);
+        }
+    }
+
     /// Starts to store the changes that the state store lacks, unless it is busy.
-    pub(super) fn store(&mut self, out: &mut Outbox) {
+    fn store(&mut self, out: &mut Outbox) {
+        if self.state.has_changes_to_store() {
+            self.stores_from = self.mono() + STORE_US;
+        }
         self.state.store(self.consensus.needs_storing(self.applied()));
         self.hand_over(out);
     }

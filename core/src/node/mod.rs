@@ -227,7 +227,7 @@ impl NodeMachine {
             self.drive();
         }
         self.parts.tick(&mut self.here, &mut self.out);
-        self.here.store(&mut self.out);
+        self.here.tick_store(&mut self.out);
     }
 
     /// Ends the fetch of the state. `got`: the last entry in the fetched state, or `None` if the fetch has failed.

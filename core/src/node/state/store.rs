@@ -7,7 +7,7 @@ use crate::node::io::Output;
 use crate::node::state::watching::Watching;
 use std::sync::Arc;
 
-/// If this many changes are waiting, they are stored without waiting for the next tick.
+/// If this many changes are waiting, they are stored without waiting for their time.
 pub(in crate::node) const STORE_AT: usize = 4_096;
 
 impl State {
@@ -27,7 +27,11 @@ impl State {
         self.handed_over = false;
     }
 
-    /// Whether the changes should be stored without waiting for the next tick.
+    pub(in crate::node) fn has_changes_to_store(&self) -> bool {
+        self.storing.is_none() && self.shared.read().to_store() > 0
+    }
+
+    /// Whether the changes should be stored without waiting for their time.
     pub(in crate::node) fn is_store_due(&self, log_is_large: bool) -> bool {
         let changes = self.shared.read().to_store();
         self.storing.is_none() && (changes >= STORE_AT || (changes > 0 && log_is_large))
