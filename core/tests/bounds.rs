@@ -12,8 +12,8 @@ use baton_core::meta::{
 };
 use baton_core::session::Session;
 use baton_core::types::{
-    Cookie, Cred, Delegations, Files, Ino, Inos, Kind, Member, Members, Name, NodeId, Owner, Rule, SessionId, SliceId,
-    Stamp, XattrName,
+    Cookie, Cred, Delegations, Files, Ino, Kind, Member, Members, Name, NodeId, Numbers, Owner, Rule, SessionId,
+    SliceId, Stamp, XattrName,
 };
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -49,7 +49,7 @@ fn xattr(number: usize) -> XattrName {
 
 /// Runs an operation once and checks its number of keys. The first file is delegated to the session.
 fn once(store: &mut Memory, step: &(impl Step + Debug)) -> Result<Answer, Stop> {
-    let mut held = Inos::default();
+    let mut held = Numbers::default();
     held.add(2..3);
     let delegations = Delegations([(SessionId(1), held.into())].into());
     let mut txn = Txn::new(store, Stamp::new(2, 0));

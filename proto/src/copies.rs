@@ -62,9 +62,16 @@ fn value_in(bytes: &[u8]) -> Result<Value, BadMessage> {
 
 impl From<Fact> for v1::Fact {
     fn from(fact: Fact) -> Self {
+        let one = |key: Key, value: Option<Value>| {
+            fact::Record::Value(fact::Value { key: encode_key(&key).into(), value: value.as_ref().map(value_out) })
+        };
+        let mut inode = None;
         let record = match fact.record {
-            Record::Value(key, value) => {
-                fact::Record::Value(fact::Value { key: encode_key(&key).into(), value: value.as_ref().map(value_out) })
+            Record::Value(key, value) => one(key, value),
+            Record::File(entry, of_file) => {
+                inode = Some(value_out(&Value::Inode(of_file)));
+                let Object::Entry(dir, name) = &fact.object else { return Self::default() };
+                one(Key::Entry(*dir, name.clone()), Some(Value::Entry(entry)))
             }
             Record::Range { from, to, max, found } => {
                 let pair =
@@ -78,7 +85,7 @@ impl From<Fact> for v1::Fact {
                 })
             }
         };
-        Self { object: fact.object.into_wire(), record: Some(record) }
+        Self { object: fact.object.into_wire(), record: Some(record), inode }
     }
 }
 
@@ -96,7 +103,15 @@ impl TryFrom<v1::Fact> for Fact {
                 Record::Range { from: key_in(&range.from)?, to: key_in(&range.to)?, max: range.max, found }
             }
         };
-        Ok(Fact { object: need(fact.object, "object")?, record })
+        let object = need(fact.object, "object")?;
+        let record = match (&object, record, fact.inode.map(|bytes| value_in(&bytes)).transpose()?) {
+            (_, record, None) => record,
+            (Object::Entry(..), Record::Value(_, Some(Value::Entry(entry))), Some(Value::Inode(inode))) => {
+                Record::File(entry, inode)
+            }
+            _ => return Err(Why::Order("an inode comes only with an entry").at("inode")),
+        };
+        Ok(Fact { object, record })
     }
 }
 

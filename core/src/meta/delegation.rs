@@ -20,7 +20,7 @@
 use super::txn::damaged;
 use super::{Key, Run, Store, Txn, Value};
 use crate::limits::DELEGATED_MAX;
-use crate::types::{Errno, Ino, Inos, SessionId};
+use crate::types::{Errno, Ino, Numbers, SessionId};
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -53,12 +53,12 @@ impl<S: Store + ?Sized> Txn<'_, S> {
         self.held().is_some_and(|held| held.contains(ino))
     }
 
-    fn held(&self) -> Option<&Inos> {
+    fn held(&self) -> Option<&Numbers> {
         Some(self.delegations?.0.get(&self.session?)?)
     }
 
     /// Changes the set of the session's delegated objects.
-    pub(super) fn change_held(&mut self, change: impl FnOnce(&mut Inos)) -> Run<()> {
+    pub(super) fn change_held(&mut self, change: impl FnOnce(&mut Numbers)) -> Run<()> {
         let session = self.session.ok_or(Errno::EPERM)?;
         let mut held = self.held().cloned().unwrap_or_default();
         change(&mut held);

@@ -5,8 +5,8 @@
 //! [`Object`] whose copy protects it.
 
 use super::ops::{Lookup, LookupName};
-use super::{Fault, Inode, Key, Query, Store, Value, object_of};
-use crate::types::{Ino, Kind, Object};
+use super::{Entry, Fault, Inode, Key, Query, Store, Value, object_of};
+use crate::types::{Ino, Kind, Object, Version};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -22,6 +22,19 @@ pub enum Record {
         max: u64,
         found: Vec<(Key, Value)>,
     },
+    /// A file in a listing: its entry and its inode. The record stands for copies of the name, of the file's rights and
+    /// of the whole file.
+    File(Entry, Inode),
+}
+
+impl Record {
+    /// Returns the key that was read, or the first one of a range.
+    fn key(&self) -> Option<&Key> {
+        match self {
+            Record::Value(key, _) | Record::Range { from: key, .. } => Some(key),
+            Record::File(..) => None,
+        }
+    }
 }
 
 /// A record, and the object that it is part of.
@@ -32,6 +45,29 @@ pub struct Fact {
 }
 
 impl Fact {
+    /// Returns the objects whose copies protect the record.
+    pub fn objects(&self) -> impl Iterator<Item = Object> + use<> {
+        let file = if let Record::File(entry, _) = &self.record { Some(entry.ino) } else { None };
+        let of_file = file.into_iter().flat_map(|ino| [Object::Rights(ino), Object::Whole(ino)]);
+        std::iter::once(self.object.clone()).chain(of_file)
+    }
+
+    /// Returns the same knowledge as one fact for each object.
+    pub fn parts(self) -> impl Iterator<Item = Fact> {
+        let (name, file) = match (&self.object, self.record) {
+            (Object::Entry(dir, name), Record::File(entry, inode)) => {
+                let whole = Record::Value(Key::Inode(entry.ino), Some(Value::Inode(inode)));
+                let file = [
+                    Fact { object: Object::Rights(entry.ino), record: rights_in(&whole) },
+                    Fact { object: Object::Whole(entry.ino), record: whole },
+                ];
+                (Record::Value(Key::Entry(*dir, name.clone()), Some(Value::Entry(entry))), Some(file))
+            }
+            (_, record) => (record, None),
+        };
+        std::iter::once(Fact { object: self.object, record: name }).chain(file.into_iter().flatten())
+    }
+
     /// Whether the record may change although others have a copy of it: a file's allocated size shrinks while covers
     /// lie over its extents.
     pub fn shrinks(&self) -> bool {
@@ -100,20 +136,23 @@ impl<'s, S: Store + ?Sized> Recording<'s, S> {
     /// Whether all records that were read belong to objects. The locations of slices are also allowed, although they
     /// change without notice: a reader that does not find a slice at its recorded location asks again.
     pub fn is_all_of_objects(&self) -> bool {
-        let of_object = |record: &Record| {
-            let (Record::Value(key, _) | Record::Range { from: key, .. }) = record;
-            matches!(key, Key::Slice(_)) || object_of(key).is_some()
-        };
-        self.read.borrow().iter().all(of_object)
+        let of_object = |key: &Key| matches!(key, Key::Slice(_)) || object_of(key).is_some();
+        self.read.borrow().iter().filter_map(Record::key).all(of_object)
     }
 
     /// Returns the records that copies can protect. A kernel checks permissions with the owner and mode that it
     /// received with a name. So a lookup or a listing also returns the rights of the objects found. A read of file
     /// bytes returns the inode alone. So does a list of attributes, whose record has names that only root may see.
     pub fn facts(self, query: &Query) -> Vec<Fact> {
-        let mut facts = Vec::new();
+        let mut facts: Vec<Fact> = Vec::new();
         for record in self.read.into_inner() {
-            let (Record::Value(key, _) | Record::Range { from: key, .. }) = &record;
+            if let (Query::ReadDir(_), Some(name)) = (query, facts.last_mut())
+                && let Some(file) = listed_file(&name.record, &record)
+            {
+                name.record = file;
+                continue;
+            }
+            let Some(key) = record.key() else { continue };
             let Some(object) = query.object_of(key) else { continue };
             if matches!(query, Query::ReadLayout(_) | Query::ListXattr(_)) && !matches!(key, Key::Inode(_)) {
                 continue;
@@ -126,6 +165,14 @@ impl<'s, S: Store + ?Sized> Recording<'s, S> {
         }
         facts
     }
+}
+
+/// Joins an entry and the inode that was read next, if that is a file of which a mount may have plain copies.
+fn listed_file(name: &Record, next: &Record) -> Option<Record> {
+    let Record::Value(_, Some(Value::Entry(entry))) = name else { return None };
+    let Record::Value(Key::Inode(ino), Some(Value::Inode(inode))) = next else { return None };
+    let is_plain = inode.kind != Kind::Directory && inode.covers == 0 && inode.version != Version::DELEGATED;
+    (entry.ino == *ino && is_plain).then(|| Record::File(*entry, inode.clone()))
 }
 
 /// Returns an inode's record without the target of a symbolic link, which may be long.

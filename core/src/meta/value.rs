@@ -3,7 +3,7 @@
 use super::locks::FileLocks;
 use super::session::Session;
 use crate::types::{
-    AccessList, Attr, ClusterId, Cookie, Ino, Inos, Kind, Members, Name, NodeId, Owner, Rules, SessionId, SliceId,
+    AccessList, Attr, ClusterId, Cookie, Ino, Kind, Members, Name, NodeId, Numbers, Owner, Rules, SessionId, SliceId,
     Stamp, Version, XattrName,
 };
 use bytes::Bytes;
@@ -86,7 +86,7 @@ pub enum Value {
     Rules(Rules),
     Access(Arc<AccessList>),
     OlderName,
-    Delegated(Arc<Inos>),
+    Delegated(Arc<Numbers>),
 }
 
 /// The counters of the whole file system.

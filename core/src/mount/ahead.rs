@@ -110,7 +110,7 @@ impl Ahead {
     pub(super) fn answered(&mut self, call: CallId, query: &Query, reply: &Reply, facts: &[Fact], now: u64) {
         self.under_way -= usize::from(call == NOBODY);
         let name = facts.iter().find_map(|fact| match &fact.record {
-            Record::Value(_, Some(Value::Entry(entry))) => Some(entry.cookie),
+            Record::Value(_, Some(Value::Entry(entry))) | Record::File(entry, _) => Some(entry.cookie),
             _ => None,
         });
         let run =

@@ -111,7 +111,7 @@ pub struct Config {
 /// The size and the purpose of the cache of names and attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caching {
-    /// The memory for copies. A file takes about 1.5 kB.
+    /// The memory for copies. A listed file takes about 0.5 kB, and one that was opened 1.2 kB.
     pub bytes: usize,
     /// Whether listings bring copies of their entries, and whether listings and bytes are asked for ahead. A command
     /// knows what it needs next, while a kernel does not say.

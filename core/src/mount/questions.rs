@@ -42,7 +42,7 @@ impl MountMachine {
     /// Whether a guess under way will probably answer this question.
     fn waits_for_guess(&mut self, query: &Query) -> bool {
         match query {
-            Query::ReadLayout(read) => self.read_ahead.awaits(read) && self.copies.inode(read.ino).is_some(),
+            Query::ReadLayout(read) => self.read_ahead.awaits(read) && self.copies.cache.inode(read.ino).is_some(),
             query => self.ahead.waits_for_page(query),
         }
     }
@@ -139,7 +139,7 @@ impl MountMachine {
     }
 
     fn cover(&mut self, object: Object, record: Option<Record>) {
-        let renews_record = record.is_some() && self.copies.holds(&object);
+        let renews_record = record.is_some() && self.copies.cache.holds(&object);
         if renews_record || self.delegations.covers(object.ino()) && !self.kernel.is_leaving(&object) {
             self.delegations.records.is_used(object.ino(), self.now);
             self.copies.take_own(object, record, self.now);

@@ -65,13 +65,13 @@ fn is_short(inode: &Inode) -> bool {
 impl ReadAhead {
     /// Notes that a file was opened for reading, and returns the guesses.
     pub(super) fn opened(&mut self, ino: Ino, copies: &Copies, now: u64) -> Vec<ReadLayout> {
-        let Some(opened) = copies.inode(ino).filter(|inode| is_short(inode)) else { return Vec::new() };
+        let Some(opened) = copies.cache.inode(ino).filter(|inode| is_short(inode)) else { return Vec::new() };
         self.opened.retain(|(other, at)| *other != ino && now <= at + PATTERN_US);
         let near = self.opened.iter().filter(|(other, _)| other.0.abs_diff(ino.0) <= 2 * GROUP).count();
         let mut files = vec![(ino, opened)];
         if near >= NEIGHBOURS {
             let group = ino.0 - ino.0 % GROUP;
-            let around = copies.inodes(Ino(group.saturating_sub(GROUP))..Ino(group + 2 * GROUP));
+            let around = copies.cache.inodes(Ino(group.saturating_sub(GROUP))..Ino(group + 2 * GROUP));
             // The program may read files with the same rights, so no node has to refuse a guess.
             let rights = |inode: &Inode| (inode.uid, inode.gid, inode.mode);
             // In a small cache, the files of the three groups must not push each other out.
@@ -89,7 +89,7 @@ impl ReadAhead {
 
     /// Notes a read, and returns the guesses.
     pub(super) fn read(&mut self, &ReadLayout { ino, offset, len }: &ReadLayout, copies: &Copies) -> Vec<ReadLayout> {
-        let size = copies.inode(ino).map_or(FILE_SIZE_MAX, |inode| inode.size);
+        let size = copies.cache.inode(ino).map_or(FILE_SIZE_MAX, |inode| inode.size);
         let end = offset.saturating_add(len.into());
         if end >= size {
             return Vec::new();

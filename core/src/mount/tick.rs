@@ -22,7 +22,7 @@ impl MountMachine {
         self.with_kernel(Kernel::tick);
         self.renew_lease();
         self.with_kernel(Kernel::sweep);
-        self.copies.free_ended();
+        self.copies.cache.free_ended();
         self.delegations.sweep(now);
         self.journal.sweep();
         self.return_delegations();

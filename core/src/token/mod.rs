@@ -175,6 +175,11 @@ impl<E: Copy + Ord + Debug> Vertex<E> {
         }
     }
 
+    /// Whether this vertex is the root, and has no record of an object.
+    pub fn is_untouched_here(&self, object: Ino) -> bool {
+        self.to_root.is_none() && !self.records.contains_key(&object)
+    }
+
     /// The number of objects that the owner holds.
     pub fn holding(&self) -> usize {
         self.holding

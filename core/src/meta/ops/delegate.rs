@@ -65,7 +65,7 @@ pub struct Return {
 
 impl Step for Return {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, _cred: &Cred) -> Run<Answer> {
-        txn.change_held(|held| self.dirs.iter().chain(&self.others).for_each(|ino| held.remove(*ino)))?;
+        txn.change_held(|held| self.dirs.iter().chain(&self.others).for_each(|ino| _ = held.remove(*ino)))?;
         Ok(Answer::Done)
     }
 }

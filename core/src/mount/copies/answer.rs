@@ -1,16 +1,15 @@
 //! Answering a question over the records of copies, with the same code as a node.
 
-use super::held::Held;
+use super::cache::Cache;
 use crate::meta::ops::ReadDir;
-use crate::meta::{Answer, Fault, Key, Query, Record, Step, Stop, Store, Txn, Value, object_of};
+use crate::meta::{Answer, Fault, Key, Query, Step, Stop, Store, Txn, Value, object_of};
 use crate::mount::records::Records;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Object, Stamp};
-use std::collections::BTreeMap;
 
 /// A store that knows the delegated objects, and of others only what was read for the same question.
 struct Known<'c> {
-    held: &'c BTreeMap<Object, Held>,
+    cache: &'c Cache,
     own: &'c Records,
     query: &'c Query,
 }
@@ -19,11 +18,6 @@ impl Known<'_> {
     fn is_own(&self, key: &Key) -> bool {
         !self.own.is_empty() && object_of(key).is_some_and(|object| self.own.holds(object.ino()))
     }
-
-    fn of(&self, key: &Key) -> &[Record] {
-        let held = self.query.object_of(key).and_then(|object| self.held.get(&object));
-        held.map_or(&[], Held::records)
-    }
 }
 
 impl Store for Known<'_> {
@@ -31,56 +25,40 @@ impl Store for Known<'_> {
         if self.is_own(key) {
             return self.own.get(key);
         }
-        let find = |record: &Record| match record {
-            Record::Value(k, value) if k == key => Some(value.clone()),
-            _ => None,
-        };
-        self.of(key).iter().find_map(find).ok_or_else(|| Fault::Key(key.clone()))
+        self.cache.value(key, || self.query.object_of(key)).ok_or_else(|| Fault::Key(key.clone()))
     }
 
-    /// A record of a longer range also answers for a part of it.
+    /// A longer page also answers for a part of it.
     fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
         if self.is_own(from) {
             return self.own.range(from, to, max);
         }
-        let find = |record: &Record| {
-            let (rest, is_all) = rest_of(record, from, to)?;
-            (is_all || rest.len() >= max).then(|| rest[..rest.len().min(max)].to_vec())
-        };
-        self.of(from).iter().find_map(find).ok_or_else(|| Fault::Range(from.clone(), to.clone()))
+        let rest = self.cache.listing_from(from).find(|rest| rest.is_last || rest.len() >= max);
+        rest.map(|rest| rest.pairs(max)).ok_or_else(|| Fault::Range(from.clone(), to.clone()))
     }
 }
 
-/// Returns the part of a record that begins at this key, and whether nothing is missing up to the end of the range.
-fn rest_of<'r>(record: &'r Record, from: &Key, to: &Key) -> Option<(&'r [(Key, Value)], bool)> {
-    let Record::Range { from: begins, to: ends, max, found } = record else { return None };
-    let at = found.partition_point(|(key, _)| key < from);
-    (begins <= from && ends == to).then(|| (&found[at..], (found.len() as u64) < *max))
-}
-
-/// Returns the next page of a listing as far as a record has it, if that is less than the program asked for.
-fn shorter(held: &BTreeMap<Object, Held>, query: &Query) -> Option<Query> {
+/// Returns the next page of a listing as far as a copy has it, if that is less than the program asked for.
+fn shorter(cache: &Cache, query: &Query) -> Option<Query> {
     let Query::ReadDir(list) = query else { return None };
-    let (from, to) = list.range();
-    let records = held.get(&Object::Whole(list.ino))?.records();
-    let has = |record: &Record| rest_of(record, &from, &to).filter(|(_, is_all)| !is_all).map(|(rest, _)| rest.len());
+    let (from, _) = list.range();
     // One entry more than the page has shows that it is not the last page.
-    let most = records.iter().filter_map(has).max()?.checked_sub(1)?;
+    let most = cache.listing_from(&from).filter(|rest| !rest.is_last).map(|rest| rest.len()).max()?.checked_sub(1)?;
     (0 < most && most < list.max as usize).then(|| ReadDir { max: most as u32, ..list.clone() }.into())
 }
 
 /// Answers a question if the copies have everything that the answer rests on.
-pub(super) fn answer(held: &BTreeMap<Object, Held>, own: &Records, cred: &Cred, query: &Query) -> Option<Reply> {
-    let shorter = shorter(held, query);
+pub(super) fn answer(cache: &Cache, own: &Records, cred: &Cred, query: &Query) -> Option<Reply> {
+    let shorter = shorter(cache, query);
     let query = shorter.as_ref().unwrap_or(query);
-    let records = Known { held, own, query };
+    let records = Known { cache, own, query };
     let mut txn = Txn::new(&records, Stamp::default());
     match query.run(&mut txn, cred) {
         // The kernel may not keep the name yet. The node may give the copy that this takes.
         Ok(Answer::Attr(found))
             if matches!(query, Query::Lookup(_))
                 && !own.holds(found.ino)
-                && !held.contains_key(&Object::Rights(found.ino)) =>
+                && cache.times(&Object::Rights(found.ino)).is_none() =>
         {
             None
         }
@@ -105,14 +83,12 @@ mod tests {
     }
 
     /// Returns the copies of everything that the answer to a question rests on.
-    fn copies_for(world: &World, query: &Query) -> BTreeMap<Object, Held> {
+    fn copies_for(world: &World, query: &Query) -> Cache {
         let recording = Recording::new(&world.store);
         query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap();
-        let mut held: BTreeMap<Object, Held> = BTreeMap::new();
-        for fact in recording.facts(query) {
-            held.entry(fact.object).or_insert_with(|| Held::new(0)).keep(fact.record);
-        }
-        held
+        let mut cache = Cache::default();
+        recording.facts(query).into_iter().for_each(|fact| cache.take(fact, |_| true, usize::MAX, 0));
+        cache
     }
 
     #[test]

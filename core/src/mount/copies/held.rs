@@ -1,47 +1,59 @@
 //! The copy of one object: its records, and the kernel's knowledge that rests on them.
 
-use crate::meta::{Entry, Inode, Record, Value};
+use super::page::Page;
+use crate::meta::{Entry, Inode, Key, Record, Value};
 use crate::types::{Ino, Object};
 
-/// The most records that are kept of one object.
-const RECORDS_MAX: usize = 128;
+/// The most values that are kept of one object.
+const VALUES_MAX: usize = 128;
 
 #[derive(Default)]
 pub(crate) struct Held {
-    records: Vec<Record>,
+    values: Vec<(Key, Option<Value>)>,
+    /// For a directory: parts of its listing, the oldest first.
+    pages: Vec<Page>,
     /// The memory that the records took when the last one came.
     bytes: usize,
-    pub(crate) since: u64,
-    pub(super) used: u64,
-    pub(crate) kernel: Known,
+    pub(crate) times: Times,
+    /// For rights: the names by which the kernel may know their object.
+    pub(crate) names: Vec<Object>,
+    /// The kernel has no pages that are older than this copy.
+    pub(crate) fresh: bool,
     /// Whether the mount gave itself this copy of a delegated object, so that no node lists it.
     pub(crate) is_own: bool,
 }
 
-/// The times for which the kernel may know something of an object.
-#[derive(Default)]
-pub(crate) struct Known {
+/// The times of a copy, and those for which the kernel may know something of its object.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Times {
+    pub(crate) since: u64,
+    pub(super) used: u64,
     /// The time until which the kernel may know something of the object.
     pub(crate) until: u64,
     /// The time until which the kernel may know something that it cannot be told to forget.
     pub(crate) sure_until: u64,
     /// The time of the last answer to a lookup of this name.
     pub(crate) answered: u64,
-    /// For rights: the names by which the kernel may know their object.
-    pub(crate) names: Vec<Object>,
-    /// The kernel has no pages that are older than this copy.
-    pub(crate) fresh: bool,
 }
 
-impl Known {
-    pub(crate) fn is_over(&self, now: u64) -> bool {
+impl Times {
+    pub(super) fn new(now: u64) -> Times {
+        Times { since: now, used: now, ..Times::default() }
+    }
+
+    /// Whether the kernel knows nothing of the object any more.
+    pub(crate) fn are_over(&self, now: u64) -> bool {
         self.until.max(self.sure_until) <= now
     }
 }
 
 impl Held {
+    pub(super) fn with(times: Times) -> Held {
+        Held { times, ..Held::default() }
+    }
+
     pub(super) fn new(now: u64) -> Held {
-        Held { since: now, used: now, ..Held::default() }
+        Held::with(Times::new(now))
     }
 
     pub(super) fn own(now: u64) -> Held {
@@ -50,35 +62,45 @@ impl Held {
 
     /// A copy without a record, of something that the kernel may know until then.
     pub(crate) fn known_until(until: u64, now: u64) -> Held {
-        Held { kernel: Known { until, ..Known::default() }, ..Held::new(now) }
+        Held::with(Times { until, ..Times::new(now) })
     }
 
-    pub(super) fn records(&self) -> &[Record] {
-        &self.records
+    pub(super) fn value(&self, key: &Key) -> Option<&Option<Value>> {
+        self.values.iter().find(|(known, _)| known == key).map(|(_, value)| value)
+    }
+
+    pub(super) fn pages(&self) -> &[Page] {
+        &self.pages
     }
 
     pub(crate) fn forget_records(&mut self) {
-        self.records.clear();
+        self.values.clear();
     }
 
-    /// Keeps a record, in place of an older one of the same part.
-    pub(super) fn keep(&mut self, record: Record) {
-        let place = |r: &Record| match (r, &record) {
-            (Record::Value(a, _), Record::Value(b, _)) => a == b,
-            (Record::Range { from: a, max: m, .. }, Record::Range { from: b, max: n, .. }) => (a, m) == (b, n),
-            _ => false,
-        };
-        // The oldest part of a long listing makes room for the next one.
-        let is_full = self.records.len() >= RECORDS_MAX;
-        let oldest = || self.records.iter().position(|record| is_full && matches!(record, Record::Range { .. }));
-        match self.records.iter().position(place).or_else(oldest) {
-            Some(at) => drop(self.records.remove(at)),
-            // Questions about ever new attributes of one object go to the node.
-            None if is_full => return,
-            None => self.records.reserve_exact(1),
+    /// Keeps a record, in place of an older one of the same part. If the records take more than `room` bytes, the
+    /// oldest parts of a listing go.
+    pub(super) fn keep(&mut self, record: Record, room: usize) {
+        if let Record::Value(key, value) = record {
+            self.keep_value(key, value);
+        } else if let Some(page) = Page::of(record) {
+            self.pages.retain(|old| !page.replaces(old));
+            self.pages.push(page);
         }
-        self.records.push(record);
-        self.bytes = self.records.iter().map(weight).sum();
+        self.bytes =
+            self.values.iter().map(|(_, value)| weight(value)).chain(self.pages.iter().map(Page::weight)).sum();
+        while self.bytes > room && self.pages.len() > 1 {
+            self.bytes -= self.pages.remove(0).weight();
+        }
+    }
+
+    pub(super) fn keep_value(&mut self, key: Key, value: Option<Value>) {
+        self.values.retain(|(old, _)| *old != key);
+        // Beyond the bound, questions about ever new attributes of one object go to the node.
+        if self.values.len() < VALUES_MAX {
+            self.bytes += weight(&value);
+            self.values.reserve_exact(1);
+            self.values.push((key, value));
+        }
     }
 
     /// Returns the memory that the copy of this object takes. The nodes of a B-tree are two thirds full.
@@ -93,28 +115,19 @@ impl Held {
     }
 
     pub(super) fn inode(&self) -> Option<&Inode> {
-        self.records.iter().find_map(|record| match record {
-            Record::Value(_, Some(Value::Inode(inode))) => Some(inode),
-            _ => None,
-        })
+        self.values.iter().find_map(|(_, value)| if let Some(Value::Inode(inode)) = value { Some(inode) } else { None })
     }
 
     pub(super) fn entry(&self) -> Option<&Entry> {
-        self.records.iter().find_map(|record| match record {
-            Record::Value(_, Some(Value::Entry(entry))) => Some(entry),
-            _ => None,
-        })
+        self.values.iter().find_map(|(_, value)| if let Some(Value::Entry(entry)) = value { Some(entry) } else { None })
     }
 }
 
-fn weight(record: &Record) -> usize {
-    /// The memory for a usual name of a listing.
-    const NAME: usize = 48;
-    let outside = match record {
-        Record::Range { found, .. } => size_of_val(&found[..]) + found.len() * NAME,
-        Record::Value(_, Some(Value::Inode(inode))) => inode.target.len(),
-        Record::Value(_, Some(Value::Xattr(bytes) | Value::XattrNames(bytes))) => bytes.len(),
-        Record::Value(..) => 0,
+fn weight(value: &Option<Value>) -> usize {
+    let outside = match value {
+        Some(Value::Inode(inode)) => inode.target.len(),
+        Some(Value::Xattr(bytes) | Value::XattrNames(bytes)) => bytes.len(),
+        _ => 0,
     };
-    size_of::<Record>() + outside
+    size_of::<(Key, Option<Value>)>() + outside
 }

@@ -97,7 +97,7 @@ impl Delegations {
             return Vec::from_iter(self.records.found_by(dir, name).map(|entry| entry.ino));
         }
         let hinted = self.hints.iter().filter(|hint| (hint.0, &hint.1) == (dir, name)).map(|hint| hint.2);
-        hinted.chain(copies.found_by(&Object::Entry(dir, name.clone()))).collect()
+        hinted.chain(copies.cache.found_by(&Object::Entry(dir, name.clone()))).collect()
     }
 
     /// Notes that a name may refer to this object. Without the hint, a change of the name is refused at first.
@@ -124,7 +124,7 @@ impl Delegations {
     /// the kernel reads and writes by itself, which needs no commit.
     pub(super) fn is_short_copy(&self, op: &Op, copies: &Copies) -> bool {
         let Op::CopyRange(copy) = op else { return false };
-        let source = self.records.inode(copy.from).or_else(|| copies.inode(copy.from));
+        let source = self.records.inode(copy.from).or_else(|| copies.cache.inode(copy.from));
         self.records.inode(copy.to).is_some_and(|target| target.size == 0)
             && source.is_some_and(|source| is_dense(source) && source.size <= INLINE_WRITE_MAX as u64)
     }
@@ -154,7 +154,7 @@ impl Delegations {
             op => op.names().last()?.0,
         };
         // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
-        let is_small = |dir| copies.inode(dir).is_some_and(|dir| dir.size <= DELEGATED_AT_ONCE as u64);
+        let is_small = |dir| copies.cache.inode(dir).is_some_and(|dir| dir.size <= DELEGATED_AT_ONCE as u64);
         let takes_files = self.habits.removes_a_tree() && matches!(op, Op::Unlink(_));
         let is_useful =
             if self.records.holds(subject) { takes_files } else { matches!(op, Op::Write(_)) || is_small(subject) };
@@ -163,7 +163,7 @@ impl Delegations {
         }
         let mut inos = self.used_by(op, copies);
         if takes_files {
-            inos.extend(self.records.files_in(subject).chain(copies.files_in(subject)));
+            inos.extend(self.records.files_in(subject).chain(copies.cache.files_in(subject)));
         }
         let Delegations { records, habits, leaving, .. } = self;
         let is_wanted = |ino: &Ino| *ino != Ino::ROOT && !habits.is_quiet(*ino, now) && !leaving.contains(ino);

@@ -72,8 +72,8 @@ impl Kernel {
         if is_recent && !changed_here {
             return Pages::No;
         }
-        let held = mount.copies.get_mut(&Object::Whole(attr.ino)).filter(|_| !self.pages.is_mapped(attr.ino));
-        match held.map(|held| std::mem::replace(&mut held.kernel.fresh, true)) {
+        let held = mount.copies.cache.get_mut(&Object::Whole(attr.ino)).filter(|_| !self.pages.is_mapped(attr.ino));
+        match held.map(|held| std::mem::replace(&mut held.fresh, true)) {
             None => Pages::No,
             Some(false) => Pages::Fresh,
             Some(true) => Pages::Known,
@@ -116,7 +116,7 @@ fn validity(query: &Query, found: Option<Ino>, copies: &mut Copies, now: u64) ->
 
 /// Returns for how long the kernel may know a name: the longer, the longer nobody has asked the name back.
 fn longest(name: &Object, copies: &mut Copies, now: u64) -> u64 {
-    let Some(held) = copies.get_mut(name) else { return NAME_US };
-    held.kernel.answered = now;
-    NAME_US.max((now - held.since) / 2)
+    let Some(times) = copies.cache.use_copy(name, now) else { return NAME_US };
+    times.answered = now;
+    NAME_US.max((now - times.since) / 2)
 }

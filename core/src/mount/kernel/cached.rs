@@ -20,7 +20,7 @@ impl Kernel {
         let is_worth_it = mount.copies.are_worth_waiting_for(running.began, mount.now);
         let is_patient = is_worth_it && self.pages.may_forget(ino, mount.programs);
         // Pages that come in while there is a copy stay, so they have to be covered by it however long that takes.
-        let would_stay = mount.copies.use_copy(&whole, mount.now);
+        let would_stay = mount.copies.cache.use_copy(&whole, mount.now).is_some();
         !self.covers(ino, id, running.known_since, mount.copies) && (would_stay || is_patient)
     }
 
@@ -29,7 +29,7 @@ impl Kernel {
     pub(crate) fn covers(&self, ino: Ino, read: CallId, since: u64, copies: &Copies) -> bool {
         let file = Object::Whole(ino);
         let is_leaving = self.leaving.get(&file).is_some_and(|leaving| leaving.since <= since && read <= leaving.reads);
-        is_leaving || copies.get(&file).is_some_and(|held| held.since <= since)
+        is_leaving || copies.cache.times(&file).is_some_and(|times| times.since <= since)
     }
 
     /// Notes that pages went to the kernel, however the file was opened. The pages stay if the mount has a copy of the
@@ -37,7 +37,7 @@ impl Kernel {
     /// that.
     pub(super) fn pages_read(&mut self, id: CallId, ino: Ino, part: Part, mount: &mut Context<'_>) {
         let whole = Object::Whole(ino);
-        if mount.copies.holds(&whole) || !self.pages.may_forget(ino, mount.programs) {
+        if mount.copies.cache.holds(&whole) || !self.pages.may_forget(ino, mount.programs) {
             return self.pages.give(ino, part);
         }
         let notice = self.pages.forget_part(ino, part, mount.out);
@@ -60,7 +60,7 @@ impl Kernel {
 
     /// Notes that a program closed a file that it had open for writing.
     pub(crate) fn writer_closed(&mut self, ino: Ino, mount: &mut Context<'_>) {
-        if !mount.copies.holds(&Object::Whole(ino)) {
+        if !mount.copies.cache.holds(&Object::Whole(ino)) {
             self.pages.forget(ino, mount.programs, mount.out);
         }
     }

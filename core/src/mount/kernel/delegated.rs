@@ -15,21 +15,21 @@ impl Kernel {
         let may_truncate = matches!(op, Op::Create(create) if create.dir != ino);
         let changes_bytes = op.changes_bytes_of() == Some(ino);
         if may_truncate || changes_bytes && self.pages.may_have(ino, mount.programs) {
-            if mount.copies.holds(&whole) && self.take(&whole, 0, mount) {
+            if mount.copies.cache.holds(&whole) && self.take(&whole, 0, mount) {
                 self.tell(mount);
             }
             return !self.leaving.contains_key(&whole);
         }
         let mut is_known = self.leaving.contains_key(&whole);
-        if let Some(known) = mount.copies.get_mut(&whole).map(|held| &mut held.kernel) {
-            is_known |= !known.is_over(mount.now);
+        if let Some(known) = mount.copies.cache.get_mut(&whole).map(|held| &mut held.times) {
+            is_known |= !known.are_over(mount.now);
             (known.until, known.sure_until) = (0, 0);
         }
         if is_known {
             mount.out.push(Output::ForgetAtOnce(ino));
         }
         if changes_bytes {
-            mount.copies.remove(&whole);
+            mount.copies.cache.remove(&whole);
         }
         true
     }
@@ -38,7 +38,7 @@ impl Kernel {
     /// so the node must know of a copy of the new name.
     pub(crate) fn lets_move(&self, from: &Object, to: &Object, mount: &mut Context<'_>) -> bool {
         let until = self.known_until(from, mount.copies).unwrap_or(0);
-        let copy = mount.copies.get_mut(to).map(|held| held.kernel.until = held.kernel.until.max(until));
+        let copy = mount.copies.cache.get_mut(to).map(|held| held.times.until = held.times.until.max(until));
         copy.is_some() || until <= mount.now
     }
 
@@ -51,9 +51,9 @@ impl Kernel {
     /// Has the kernel forget these objects. Returns those of which it knows nothing any more.
     pub(crate) fn let_go(&mut self, mut inos: Vec<Ino>, mount: &mut Context<'_>) -> Vec<Ino> {
         let mut free = Vec::new();
-        for object in inos.iter().flat_map(|ino| mount.copies.objects_of(*ino)).collect::<Vec<_>>() {
+        for object in inos.iter().flat_map(|ino| mount.copies.cache.objects_of(*ino)).collect::<Vec<_>>() {
             // A name may have gone with the rights of its object.
-            let Some(is_own) = mount.copies.get(&object).map(|held| held.is_own) else { continue };
+            let Some(is_own) = mount.copies.cache.get_mut(&object).map(|held| held.is_own) else { continue };
             if !self.take(&object, 0, mount) && !is_own {
                 free.push(object);
             }

@@ -48,7 +48,10 @@ impl Listings {
         let files = entries.iter().filter(|entry| entry.kind != Kind::Directory);
         let files: Vec<_> = files.map(|entry| (Object::Entry(dir, entry.name.clone()), entry.ino)).collect();
         let is_covered = |(name, ino): &(Object, Ino)| {
-            [name, &Object::Whole(*ino), &Object::Rights(*ino)].into_iter().all(|object| copies.holds(object))
+            copies.cache.is_listed(name, *ino)
+                || [name, &Object::Whole(*ino), &Object::Rights(*ino)]
+                    .into_iter()
+                    .all(|object| copies.cache.holds(object))
         };
         if !files.iter().all(is_covered) {
             return 0;

@@ -124,21 +124,21 @@ impl Kernel {
     /// Returns until when the kernel may know a name that is held or leaving.
     fn known_until(&self, entry: &Object, copies: &Copies) -> Option<u64> {
         let leaving = self.leaving.get(entry).map(|leaving| leaving.until);
-        copies.get(entry).map(|held| held.kernel.until).or(leaving)
+        copies.cache.times(entry).map(|times| times.until).or(leaving)
     }
 
     /// Drops a copy. Returns `true` if the kernel may still know something of the object, or may come to know something
     /// until `comes`. The kernel is to be told to forget it then ([`Self::tell`]), and the object goes back afterwards.
     fn take(&mut self, object: &Object, comes: u64, mount: &mut Context<'_>) -> bool {
-        let held = mount.copies.remove(object).unwrap_or_else(|| Held::known_until(0, mount.now));
-        let mut until = held.kernel.until.max(held.kernel.sure_until).max(comes);
+        let held = mount.copies.cache.remove(object).unwrap_or_else(|| Held::known_until(0, mount.now));
+        let mut until = held.times.until.max(held.times.sure_until).max(comes);
         let (mut tell_at, mut pages) = (0, 0);
         let tell = match object {
             Object::Rights(_) => None,
             Object::Entry(dir, name) => {
                 let forget = self.forget_name(*dir, name, held.found(), mount);
                 if matches!(forget, Forget::UsedName(..)) {
-                    tell_at = held.kernel.answered + ANSWER_US;
+                    tell_at = held.times.answered + ANSWER_US;
                 }
                 Some(forget)
             }
@@ -154,7 +154,7 @@ impl Kernel {
         if until <= mount.now {
             return false;
         }
-        let (since, not_before, names) = (held.since, held.kernel.sure_until, held.kernel.names);
+        let (since, not_before, names) = (held.times.since, held.times.sure_until, held.names);
         let (reads, forgot, own_will) = (mount.programs.calls.last(), false, true);
         let leaving =
             Leaving { since, until, not_before, forgot, tell, tell_at, names: names.clone(), reads, pages, own_will };
@@ -175,8 +175,8 @@ impl Kernel {
     /// all that is mounted there.
     fn have_asked_again(&mut self, names: &[Object], mount: &mut Context<'_>) {
         for entry in names {
-            let Some(held) = mount.copies.get(entry).filter(|held| held.kernel.until > mount.now) else { continue };
-            let tell_at = held.kernel.answered + ANSWER_US;
+            let Some(times) = mount.copies.cache.times(entry).filter(|times| times.until > mount.now) else { continue };
+            let tell_at = times.answered + ANSWER_US;
             if self.take(entry, 0, mount)
                 && let (Some(leaving), Object::Entry(dir, name)) = (self.leaving.get_mut(entry), entry)
             {

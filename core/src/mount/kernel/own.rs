@@ -27,7 +27,7 @@ fn changes(op: &Op, copies: &Copies) -> Vec<(Ino, bool)> {
     let mut changes: Vec<(Ino, bool)> = touched.into_iter().filter_map(whole).collect();
     let is_known = matches!(op, Op::Unlink(_) | Op::Rmdir(_) | Op::Rename(_));
     for (dir, name) in op.names() {
-        changes.extend(copies.found_by(&Object::Entry(dir, name.clone())).map(|ino| (ino, is_known)));
+        changes.extend(copies.cache.found_by(&Object::Entry(dir, name.clone())).map(|ino| (ino, is_known)));
     }
     changes.sort_unstable_by_key(|(ino, is_known)| (*ino, !is_known));
     changes.dedup_by_key(|(ino, _)| *ino);
@@ -46,8 +46,8 @@ impl Kernel {
         let mut free = Vec::new();
         for (ino, named) in changes(op, mount.copies) {
             let whole = Object::Whole(ino);
-            let Some(held) = mount.copies.get(&whole) else { continue };
-            let unknown = held.kernel.is_over(mount.now);
+            let Some(times) = mount.copies.cache.times(&whole) else { continue };
+            let unknown = times.are_over(mount.now);
             if self.pages.may_have(ino, mount.programs) || !(unknown || named) {
                 continue;
             }
@@ -71,7 +71,7 @@ impl Kernel {
             self.take_facts(sent.said, left, mount);
         } else {
             let objects = left.into_iter().map(|fact| fact.object);
-            let free = objects.filter(|object| !mount.copies.holds(object)).collect();
+            let free = objects.filter(|object| !mount.copies.cache.holds(object)).collect();
             mount.copies.give_back(free, mount.out);
         }
     }
@@ -81,21 +81,21 @@ impl Kernel {
     /// when the kernel has forgotten it.
     pub(super) fn names_changed(&mut self, op: &Op, mount: &mut Context<'_>) {
         if let Op::SetAttr(set) = op
-            && let Some(rights) = mount.copies.get_mut(&Object::Rights(set.ino))
+            && let Some(rights) = mount.copies.cache.get_mut(&Object::Rights(set.ino))
         {
             rights.forget_records();
         }
         let names: Vec<Object> = op.names().into_iter().map(|(dir, name)| Object::Entry(dir, name.clone())).collect();
         let until = names.iter().filter_map(|name| self.known_until(name, mount.copies)).max();
         let Some(until) = until else { return };
-        let found: Vec<Ino> = names.iter().filter_map(|name| mount.copies.found_by(name)).collect();
+        let found: Vec<Ino> = names.iter().filter_map(|name| mount.copies.cache.found_by(name)).collect();
         for name in &names {
             if let Some(leaving) = self.leaving.get_mut(name) {
                 leaving.until = leaving.until.max(until);
-            } else if mount.copies.holds(name) || until > mount.now {
+            } else if mount.copies.cache.holds(name) || until > mount.now {
                 let mut held = Held::known_until(until, mount.now);
-                held.is_own = mount.copies.get(name).is_some_and(|before| before.is_own);
-                mount.copies.insert(name.clone(), held);
+                held.is_own = mount.copies.cache.get_mut(name).is_some_and(|before| before.is_own);
+                mount.copies.cache.insert(name.clone(), held);
             }
         }
         if until > mount.now && names.len() > 1 {

@@ -20,7 +20,7 @@ use crate::types::{Ino, Object};
 
 /// Returns until when the kernel, which is about to be told what a name stands for, may know it; 0 if not at all.
 pub(super) fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: Ino, longest: u64, now: u64) -> u64 {
-    if !copies.use_copy(&Object::Rights(found), now) {
+    if copies.cache.use_copy(&Object::Rights(found), now).is_none() {
         return 0;
     }
     let until = copies.let_kernel_keep(entry, longest, now);
@@ -32,10 +32,14 @@ pub(super) fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: I
 
 /// Notes that the kernel may find this object by this name until then.
 pub(super) fn leads_to(copies: &mut Copies, entry: &Object, found: Ino, until: u64) {
-    let known = copies.get(entry).map_or(until, |held| held.kernel.until.max(until));
-    let Some(rights) = copies.get_mut(&Object::Rights(found)) else { return };
-    rights.kernel.until = rights.kernel.until.max(known);
-    if !rights.kernel.names.contains(entry) {
-        rights.kernel.names.push(entry.clone());
+    if copies.cache.is_listed(entry, found) {
+        // The rights have the times of this name.
+        return;
+    }
+    let known = copies.cache.times(entry).map_or(until, |times| times.until.max(until));
+    let Some(rights) = copies.cache.get_mut(&Object::Rights(found)) else { return };
+    rights.times.until = rights.times.until.max(known);
+    if !rights.names.contains(entry) {
+        rights.names.push(entry.clone());
     }
 }

@@ -109,7 +109,7 @@ impl Pages {
 
     /// Has the kernel forget the pages of all files that the mount has no copy of.
     pub(super) fn forget_unprotected(&mut self, copies: &Copies, programs: Programs<'_>, out: &mut Vec<Output>) {
-        let is_protected = |ino: &Ino| copies.holds(&Object::Whole(*ino));
+        let is_protected = |ino: &Ino| copies.cache.holds(&Object::Whole(*ino));
         let files: Vec<Ino> = self.files.keys().filter(|ino| !is_protected(ino)).copied().collect();
         for ino in files {
             self.forget(ino, programs, out);

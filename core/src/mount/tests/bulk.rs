@@ -36,6 +36,13 @@ impl Reader {
         Reader { script: Script::connected(), store, round_trips: 0, questions: 0 }
     }
 
+    /// Makes a root with so many files, which are named by their numbers.
+    fn with_files(count: usize) -> Reader {
+        let mut world = World::new();
+        (0..count).for_each(|number| _ = world.file(&number.to_string()));
+        Reader { store: world.store, ..Reader::new(&[]) }
+    }
+
     /// Asks a question. If the program has to wait, the node answers everything that was sent so far.
     fn ask(&mut self, query: impl Into<Query>) -> Answer {
         self.script.wait(500);
@@ -126,6 +133,31 @@ fn a_directory_larger_than_the_cache_comes_by_the_page_and_names_in_use_stay() {
         }
     }
     assert!(reader.round_trips <= 20 * 6, "{}", reader.round_trips);
+}
+
+#[test]
+fn a_program_that_reads_all_names_first_finds_their_attributes_here() {
+    let mut reader = Reader::with_files(6_000);
+    let (mut after, mut is_over) = (Cookie(0), false);
+    while !is_over {
+        // The kernel asks for attributes only with the first page.
+        let page = reader.ask(ReadDir { ino: Ino::ROOT, after, max: 1_000, attrs: after == Cookie(0) });
+        let Answer::Listing { entries, end } = page else { panic!("{page:?}") };
+        (after, is_over) = (entries.last().unwrap().cookie, end);
+    }
+    (0..6_000).for_each(|number| reader.look_up(number));
+    assert_eq!(reader.questions, 6 + 1, "the pages, and a lookup that brings the rights of the directory");
+}
+
+#[test]
+fn a_listed_file_takes_less_than_600_bytes_of_the_cache() {
+    let mut reader = Reader::with_files(6_000);
+    reader.script.mount.set_caching(Caching { bytes: 6_000 * 600, guesses: true });
+    let mut look_at_all = || {
+        (0..6_000).for_each(|number| reader.look_up(number));
+        reader.questions
+    };
+    assert_eq!(look_at_all(), look_at_all());
 }
 
 #[test]

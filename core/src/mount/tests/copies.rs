@@ -215,6 +215,51 @@ fn the_kernel_keeps_a_listed_entry_only_under_all_its_copies() {
     assert_eq!(list(&mut s, of_name("f")), 0, "another mount changes names here");
 }
 
+/// Facts that say the same as [`of_name`], as a listing brings them.
+fn of_listed(text: &str) -> Vec<Fact> {
+    let entry = Entry { ino: Ino(5), kind: Kind::File, cookie: Cookie(3) };
+    let record = Record::File(entry, inode(Kind::File, 0o666));
+    let root = of_name(text).into_iter().filter(|fact| fact.object == Object::Rights(Ino::ROOT));
+    root.chain([Fact { object: Object::Entry(Ino::ROOT, name(text)), record }]).collect()
+}
+
+#[test]
+fn each_copy_of_a_listed_file_is_recalled_like_an_ordinary_one() {
+    for recalled in [WHOLE, RIGHTS, Object::Entry(Ino::ROOT, name("f"))] {
+        let conversation = |facts| {
+            let mut s = Script::leased(&stat());
+            assert!(list(&mut s, facts) > s.now);
+            s.wait(150_000);
+            assert!(s.knows(&lookup("f")) && s.knows(&stat()));
+            s.says(ToMount::Recall(vec![recalled.clone()]));
+            s.wait(60_000);
+            (s.forgets(), s.told(), s.knows(&lookup("f")), s.knows(&stat()), s.mount.stats().copies)
+        };
+        let ordinary = conversation(of_name("f"));
+        assert!(!ordinary.0.is_empty());
+        assert_eq!(conversation(of_listed("f")), ordinary, "{recalled:?}");
+    }
+}
+
+#[test]
+fn a_listed_file_with_two_names_loses_both_when_its_owner_changes() {
+    let mut s = Script::leased(&stat());
+    list(&mut s, [of_listed("f"), of_listed("g")].concat());
+    assert!(s.knows(&lookup("g")));
+    s.says(ToMount::Recall(vec![RIGHTS]));
+    s.wait(60_000);
+    assert_eq!(s.forgets(), ["f", "g"].map(|text| Forget::UsedName(Ino::ROOT, name(text))));
+}
+
+#[test]
+fn a_listing_does_not_bring_back_a_copy_that_is_leaving() {
+    let mut s = Script::leased(&stat());
+    s.learn(&stat(), of_file());
+    s.says(ToMount::Recall(vec![WHOLE]));
+    assert_eq!(list(&mut s, of_listed("f")), 0);
+    assert!(!s.knows(&stat()));
+}
+
 /// The kernel checks by itself who may search a directory. For a file's owner the kernel goes by what it heard last, so
 /// it has to look the file's names up again.
 #[test]

@@ -191,6 +191,10 @@ impl Gate {
             }
         }
         let Some(objects) = &waiting.objects else { return true };
+        if self.single_out(&waiting.command.op, objects, here).is_err() {
+            out.stop("the state store cannot be read");
+            return false;
+        }
         let by = connected.get(&session).copied();
         let asked = match &waiting.command.op {
             Op::Delegate(take) => self.copies.ask_back(&self.copies.given_to_others(&take.inos, by), by, now),
@@ -204,6 +208,15 @@ impl Gate {
         }
         tell_recalls(asked, out);
         false
+    }
+
+    /// Prepares the recall of those copies in a command's way that came with listings.
+    fn single_out(&mut self, op: &Op, objects: &[Object], here: &Here) -> Result<(), Fault> {
+        let state = &*here.state.read();
+        match op {
+            Op::Delegate(take) => take.inos.iter().try_for_each(|ino| self.copies.single_out_all_of(*ino, state)),
+            _ => self.copies.single_out(objects, state),
+        }
     }
 
     /// Looks up the objects that a command touches and the tokens that it needs. The result is final if the command

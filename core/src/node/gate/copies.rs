@@ -10,15 +10,21 @@
 //! them ask for copies of it, and each change would have to wait for these. Only a read for a kernel's page cache gets
 //! a copy even then, because the pages need one ([`CopyUse`]).
 //!
+//! **Listings.** The copies of listed files are noted in ranges ([`listed`]). Such a copy gets an ordinary note when it
+//! is about to be recalled, so all rules about recalls know only ordinary notes.
+//!
 //! Invariants:
 //! * every copy that a mount uses is listed in [`Copies`], or the mount's lease is over; a copy may stay listed for a
 //!   while after that;
 //! * a copy that was asked back is not given to the same mount again before the mount has sent `Returned`.
 
+mod listed;
+
 use crate::limits::COPIES_OF_MOUNT_MAX;
-use crate::meta::Query;
+use crate::meta::{Fact, Fault, Query, Record, Store};
 use crate::node::io::Conn;
 use crate::types::{Ino, Name, Object};
+use listed::Listed;
 use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::ops::RangeInclusive;
 
@@ -31,6 +37,9 @@ const PEACE_TIMES: u64 = 10;
 const PEACE_MIN_US: u64 = 1_000;
 /// The most copies given out in all: some hundred megabytes of memory.
 const COPIES_MAX: usize = 2_000_000;
+/// The most copies of listed files, of one mount and in all. They take 30 bytes each if no two numbers follow each other.
+const LISTED_OF_MOUNT_MAX: usize = 3_000_000;
+const LISTED_MAX: usize = 4 * LISTED_OF_MOUNT_MAX;
 /// The most copies of one directory's objects that are recalled at once. The next ones follow when these have come back.
 const RECALLED_AT_ONCE: usize = 4_096;
 
@@ -94,10 +103,11 @@ pub(super) struct Given {
 }
 
 /// A mount that may have copies. The mount reported that it had none, when it connected or after its last lease had
-/// ended. `has` lists the copies that it was given since.
+/// ended. `has` and `listed` have the copies that it was given since, and a copy may be in both.
 #[derive(Default)]
 struct Holder {
     has: BTreeSet<Object>,
+    listed: Listed,
     /// The end of its lease on this node's clock, or 0 if it has none yet.
     until: u64,
 }
@@ -117,13 +127,17 @@ impl Copies {
 
     /// Returns the number of copies that mounts have now.
     pub(super) fn given_out(&self) -> u64 {
-        self.holders.values().map(|holder| holder.has.len() as u64).sum()
+        self.holders.values().map(|holder| (holder.has.len() + holder.listed.count) as u64).sum()
     }
 
-    pub(super) fn gave_back(&mut self, conn: Conn, objects: &[Object]) {
+    pub(super) fn gave_back(&mut self, conn: Conn, objects: &[Object], state: &impl Store) {
         for object in objects {
             if self.asked_back(conn, object) == Some(false) {
                 self.remove(conn, object);
+            }
+            if let Some(holder) = self.holders.get_mut(&conn) {
+                // A note that stays costs only a needless recall.
+                let _unreadable = holder.listed.remove(object, state);
             }
         }
     }
@@ -222,39 +236,86 @@ impl Copies {
 
     /// Gives the mount a copy, if possible. Returns whether it has one.
     pub(super) fn give(&mut self, conn: Conn, object: &Object, use_of_it: CopyUse, now: u64) -> bool {
-        let Some(holder) = self.holders.get_mut(&conn) else { return false };
+        let gives = self.may_give(conn, object, use_of_it, now);
+        if gives && self.insert(conn, object, now) {
+            self.given += 1;
+        }
+        gives
+    }
+
+    /// Gives the mount all three copies of a listed file, if possible. Returns whether it has them.
+    pub(super) fn give_file(&mut self, conn: Conn, file: &Fact, now: u64) -> bool {
+        let Record::File(entry, _) = &file.record else { return false };
+        let gives = file.objects().all(|object| self.may_give(conn, &object, CopyUse::Saves, now))
+            && self.holders.values().map(|holder| holder.listed.count).sum::<usize>() < LISTED_MAX;
+        let holder = self.holders.get_mut(&conn).filter(|holder| gives && holder.listed.count < LISTED_OF_MOUNT_MAX);
+        let Some(holder) = holder else { return false };
+        self.given += holder.listed.add(file.object.ino(), entry, now) as u64;
+        true
+    }
+
+    fn may_give(&self, conn: Conn, object: &Object, use_of_it: CopyUse, now: u64) -> bool {
+        let Some(holder) = self.holders.get(&conn) else { return false };
         let peace = use_of_it == CopyUse::Saves && self.peace.get(&quiet(object)).is_some_and(|until| *until > now);
         let is_gone = self.gone.contains_key(&conn);
         let is_full = self.of.len() >= use_of_it.share_of(COPIES_MAX)
             || holder.has.len() >= use_of_it.share_of(COPIES_OF_MOUNT_MAX);
-        if holder.until <= now || peace || is_full || is_gone {
-            return false;
-        }
-        if self.asked_back(conn, object) == Some(true) {
-            return false;
-        }
-        self.insert(conn, object, now);
-        true
+        now < holder.until && !peace && !is_full && !is_gone && self.asked_back(conn, object) != Some(true)
     }
 
-    fn insert(&mut self, conn: Conn, object: &Object, now: u64) {
-        let Some(holder) = self.holders.get_mut(&conn) else { return };
-        if holder.has.insert(object.clone()) {
+    /// Makes an ordinary note of a copy. Returns whether it is new.
+    fn insert(&mut self, conn: Conn, object: &Object, now: u64) -> bool {
+        let is_new = self.holders.get_mut(&conn).is_some_and(|holder| holder.has.insert(object.clone()));
+        if is_new {
             let given = Given { since: now, asked_back: None };
             self.of.insert((object.clone(), conn), given);
             *self.given_of.entry(object.ino()).or_default() += 1;
-            self.given += 1;
         }
+        is_new
+    }
+
+    /// Gives ordinary notes to the listed copies of these objects. This has to precede [`Self::ask_back`].
+    pub(super) fn single_out(&mut self, objects: &[Object], state: &impl Store) -> Result<(), Fault> {
+        self.note_singly(|holder| {
+            let mut listed = Vec::new();
+            for object in objects {
+                if holder.listed.remove(object, state)? {
+                    listed.push(object.clone());
+                }
+            }
+            Ok(listed)
+        })
+    }
+
+    /// Does the same for all objects of a file or directory, but for no more names than are recalled at once.
+    pub(super) fn single_out_all_of(&mut self, ino: Ino, state: &impl Store) -> Result<(), Fault> {
+        self.note_singly(|holder| {
+            if !holder.listed.has_any_of(ino) {
+                return Ok(Vec::new());
+            }
+            let [.., names] = Object::all_of(ino);
+            let noted = holder.has.range(names).take(RECALLED_AT_ONCE).count();
+            holder.listed.remove_all_of(ino, RECALLED_AT_ONCE - noted, state)
+        })
+    }
+
+    fn note_singly(&mut self, mut take: impl FnMut(&mut Holder) -> Result<Vec<Object>, Fault>) -> Result<(), Fault> {
+        let mut taken = Vec::new();
+        for (conn, holder) in self.holders.iter_mut().filter(|(_, holder)| holder.listed.count > 0) {
+            taken.extend(take(holder)?.into_iter().map(|object| (*conn, object, holder.listed.since)));
+        }
+        taken.into_iter().for_each(|(conn, object, since)| _ = self.insert(conn, &object, since));
+        Ok(())
     }
 
     /// Whether any mount has a copy of one of this file's or directory's objects.
     pub(super) fn are_given(&self, ino: Ino) -> bool {
-        self.given_of.contains_key(&ino)
+        self.given_of.contains_key(&ino) || self.holders.values().any(|holder| holder.listed.has_any_of(ino))
     }
 
     /// Returns this file's or directory's objects of which mounts have copies, but no more than are recalled at once.
     pub(super) fn given_objects(&self, ino: Ino) -> Vec<Object> {
-        let listed = self.listed(Some(ino)).take(RECALLED_AT_ONCE);
+        let listed = self.noted(Some(ino)).take(RECALLED_AT_ONCE);
         let mut given: Vec<Object> = listed.map(|((object, _), _)| object.clone()).collect();
         given.dedup();
         given
@@ -263,7 +324,7 @@ impl Copies {
     /// Returns the objects of these files and directories of which other mounts have copies, but no more than are
     /// recalled at once.
     pub(super) fn given_to_others(&self, inos: &[Ino], than: Option<Conn>) -> Vec<Object> {
-        let listed = inos.iter().flat_map(|ino| self.listed(Some(*ino))).filter(|((_, conn), _)| Some(*conn) != than);
+        let listed = inos.iter().flat_map(|ino| self.noted(Some(*ino))).filter(|((_, conn), _)| Some(*conn) != than);
         listed.take(RECALLED_AT_ONCE).map(|((object, _), _)| object.clone()).collect()
     }
 
@@ -303,7 +364,7 @@ impl Copies {
         let names = objects.iter().filter(|object| matches!(object, Object::Entry(..)));
         if names.clone().any(|name| self.get(conn, name).is_some()) {
             for name in names {
-                self.insert(conn, name, now);
+                self.given += u64::from(self.insert(conn, name, now));
             }
         }
     }
@@ -320,8 +381,23 @@ impl Copies {
         self.of.range(all_of(object)).map(|((_, conn), given)| (*conn, given))
     }
 
-    /// Returns the copies of one file's or directory's objects, or all copies.
-    pub(super) fn listed(&self, of: Option<Ino>) -> impl Iterator<Item = (&(Object, Conn), &Given)> {
+    /// Returns the copies that mounts may use: of one file's or directory's objects, or all of them.
+    pub(super) fn in_use(
+        &self,
+        of: Option<Ino>,
+        state: &impl Store,
+        now: u64,
+    ) -> impl Iterator<Item = (Object, Conn, Given)> {
+        let noted = self.noted(of).map(|((object, conn), given)| (object.clone(), *conn, *given));
+        let listed = self.holders.iter().flat_map(move |(conn, Holder { has, listed, .. })| {
+            let given = Given { since: listed.since, asked_back: None };
+            listed.objects(of, state).filter(|object| !has.contains(object)).map(move |object| (object, *conn, given))
+        });
+        noted.chain(listed).filter(move |(_, conn, _)| !self.has_nothing(*conn, now))
+    }
+
+    /// Returns the ordinary notes of one file's or directory's objects, or all of them.
+    fn noted(&self, of: Option<Ino>) -> impl Iterator<Item = (&(Object, Conn), &Given)> {
         let parts = match of {
             Some(ino) => Object::all_of(ino).to_vec(),
             None => vec![Object::Whole(Ino(0))..Object::all_names(Ino(u64::MAX))],

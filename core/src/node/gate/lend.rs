@@ -14,7 +14,7 @@
 //! for copies that other nodes gave out: their leases are over. Only a node that leads again must wait for the end of
 //! the leases that it gave out itself ([`Admission::closed_until`](super::admission::Admission)).
 
-use super::{Answered, CopyUse, Gate, Here, Outbox};
+use super::{Answered, CopyUse, Gate, Here, Outbox, Tokens};
 use crate::meta::{Fact, Fault, Key, Query, Record, Store, Value};
 use crate::node::io::Conn;
 use crate::session::{Reply, ToMount};
@@ -46,10 +46,10 @@ impl Gate {
         // The mount knows its delegated objects better, so the answer needs no tokens for them.
         facts.retain(|fact| here.state.holder(fact.object.ino()).is_none());
         let mut lacks = Vec::new();
-        for fact in &facts {
-            let ino = fact.object.ino();
+        for object in facts.iter().flat_map(Fact::objects) {
+            let ino = object.ino();
             let is_here = if keep { self.tokens.share(ino, CopyUse::of(query), now) } else { self.tokens.holds(ino) };
-            if self.admission.is_changing(&fact.object) || !is_here && !self.tokens.is_coming(ino) {
+            if self.admission.is_changing(&object) || !is_here && !self.tokens.is_coming(ino) {
                 return Err(None);
             }
             if !is_here || !self.tokens.is_current(ino, here.applied()) {
@@ -83,22 +83,38 @@ impl Gate {
 
     /// Lends the mount copies of the facts that an answer rests on. Returns those that could be lent.
     fn lend(&mut self, conn: Conn, facts: Vec<Fact>, use_of_them: CopyUse, here: &Here) -> Vec<Fact> {
-        let (now, applied) = (here.mono(), here.applied());
         let mut lent = Vec::with_capacity(facts.len());
         for fact in facts {
-            let ino = fact.object.ino();
-            if use_of_them == CopyUse::Saves && fact.shrinks() || here.state.holder(ino).is_some() {
+            if self.lend_file(conn, &fact, here) {
+                lent.push(fact);
                 continue;
             }
-            if self.tokens.share(ino, use_of_them, now)
-                && self.tokens.is_current(ino, applied)
-                && !self.admission.is_changing(&fact.object)
-                && self.copies.give(conn, &fact.object, use_of_them, now)
-            {
-                lent.push(fact);
-            }
+            lent.extend(fact.parts().filter(|fact| {
+                (use_of_them == CopyUse::Protects || !fact.shrinks())
+                    && self.may_lend(&fact.object, here, |tokens, ino| tokens.share(ino, use_of_them, here.mono()))
+                    && self.copies.give(conn, &fact.object, use_of_them, here.mono())
+            }));
         }
         lent
+    }
+
+    /// Lends all copies of a listed file at once, if possible. The root takes no token for a file that no other node
+    /// has asked for.
+    fn lend_file(&mut self, conn: Conn, fact: &Fact, here: &Here) -> bool {
+        let Record::File(file, _) = &fact.record else { return false };
+        let has_token = |tokens: &mut Tokens, ino| {
+            ino == file.ino && tokens.lies_at_root(ino) || tokens.share(ino, CopyUse::Saves, here.mono())
+        };
+        fact.objects().all(|object| self.may_lend(&object, here, has_token))
+            && self.copies.give_file(conn, fact, here.mono())
+    }
+
+    fn may_lend(&mut self, object: &Object, here: &Here, has_token: impl FnOnce(&mut Tokens, Ino) -> bool) -> bool {
+        let ino = object.ino();
+        here.state.holder(ino).is_none()
+            && has_token(&mut self.tokens, ino)
+            && self.tokens.is_current(ino, here.applied())
+            && !self.admission.is_changing(object)
     }
 
     /// Puts copies before the replies that wait to be sent, unless an entry has been applied only in part. A node that

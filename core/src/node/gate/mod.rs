@@ -113,8 +113,8 @@ impl Gate {
     }
 
     /// Removes the copies that a mount has given back without a recall.
-    pub(super) fn gave_back(&mut self, conn: Conn, objects: &[Object]) {
-        self.copies.gave_back(conn, objects);
+    pub(super) fn gave_back(&mut self, conn: Conn, objects: &[Object], here: &Here) {
+        self.copies.gave_back(conn, objects, &*here.state.read());
     }
 
     /// Handles a mount's report that it has no copies.
@@ -149,9 +149,12 @@ impl Gate {
     }
 
     /// Recalls all copies of this file's or directory's objects from this node's mounts.
-    fn recall_all_of(&mut self, ino: Ino, now: u64, out: &mut Outbox) {
+    fn recall_all_of(&mut self, ino: Ino, here: &Here, out: &mut Outbox) {
+        if self.copies.single_out_all_of(ino, &*here.state.read()).is_err() {
+            return out.stop("the state store cannot be read");
+        }
         let objects = self.copies.given_objects(ino);
-        let asked = self.copies.ask_back(&objects, None, now);
+        let asked = self.copies.ask_back(&objects, None, here.mono());
         tell_recalls(asked, out);
     }
 

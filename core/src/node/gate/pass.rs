@@ -40,7 +40,7 @@ impl Gate {
                 self.tokens.downgrade(ino, stamp);
                 continue;
             }
-            self.recall_all_of(ino, now, out);
+            self.recall_all_of(ino, here, out);
             if !self.copies.are_given(ino) {
                 self.tokens.give_up(ino, stamp, now);
             }

@@ -67,10 +67,10 @@ impl Gate {
         connected: &Connected,
     ) -> Vec<CopyRow> {
         let (now, names) = (here.mono(), Names::new(here, connected));
-        let held = self.copies.listed(of).filter(|((_, conn), _)| !self.copies.has_nothing(*conn, now));
-        let held = held.map(|((object, conn), given)| CopyRow {
-            object: object.clone(),
-            client: names.of(*conn),
+        let (delegated, state) = (delegated(of, max, &names), here.state.read());
+        let held = self.copies.in_use(of, &*state, now).map(|(object, conn, given)| CopyRow {
+            object,
+            client: names.of(conn),
             since: now - given.since,
             asked_back: given.asked_back.map(|at| now - at),
             waits: None,
@@ -89,7 +89,7 @@ impl Gate {
                 delegated: false,
             })
         });
-        delegated(of, max, &names).into_iter().chain(held).chain(waiting).take(max).collect()
+        delegated.into_iter().chain(held).chain(waiting).take(max).collect()
     }
 
     /// Lists the copies that keep commands waiting, for at most `max` commands whose waiting time lies in `waits`. Only

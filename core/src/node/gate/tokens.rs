@@ -174,6 +174,12 @@ impl Tokens {
         self.vertex.held(ino).is_some() && !self.revoking.contains_key(&ino)
     }
 
+    /// Whether this node is the root, and nobody holds or wants the token. The root may then give out copies without
+    /// taking the token, because it does so when another node first asks ([`Tokens::hear`]).
+    pub(super) fn lies_at_root(&self, ino: Ino) -> bool {
+        self.in_tree && self.vertex.is_untouched_here(ino)
+    }
+
     /// Whether the state here has reached the index that came with the token.
     pub(super) fn is_current(&self, ino: Ino, applied: u64) -> bool {
         self.vertex.stamp(ino) <= applied
@@ -212,8 +218,8 @@ impl Tokens {
         self.sharing.contains(&ino)
     }
 
-    /// Takes the shared token of an object for the root's mounts, which have copies of the object from the last tree.
-    /// The root does so when another node first asks for the object.
+    /// Takes the shared token of an object for the root's mounts, which have copies of the object from a listing or
+    /// from the last tree. The root does so when another node first asks for the object.
     fn hold(&mut self, ino: Ino, now: u64) {
         if self.vertex.held(ino).is_none()
             && let Wanted::Granted { .. } = self.vertex.want(ino, Mode::Shared)

@@ -30,7 +30,7 @@ impl Parts {
                     here.consensus.gave_lease(until);
                 }
             }
-            ToNode::GaveBack(objects) => self.gate.gave_back(conn, &objects),
+            ToNode::GaveBack(objects) => self.gate.gave_back(conn, &objects, here),
             ToNode::Returned(objects) => self.gate.returned(conn, &objects, here),
             ToNode::Empty => self.gate.has_none(conn),
             message => {

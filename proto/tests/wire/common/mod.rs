@@ -7,7 +7,9 @@ pub(crate) use ops::{cred, op, own_op, query};
 pub(crate) use raft::raft_message;
 
 use baton_core::meta::locks::InTheWay;
-use baton_core::meta::{Answer, DirEntry, Entry, Fact, Key, Layout, Piece, PieceSource, Record, StatFs, Terms, Value};
+use baton_core::meta::{
+    Answer, DirEntry, Entry, Fact, Inode, Key, Layout, Piece, PieceSource, Record, StatFs, Terms, Value,
+};
 use baton_core::protocol::{Parcel, Seat, ToPeer, TreeId, Walked, WhyOver};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
 use baton_core::token::{self, Grant, Mode, Say};
@@ -232,7 +234,13 @@ fn fact() -> impl Strategy<Value = Fact> {
     let value = (pair(), any::<bool>()).prop_map(|((key, value), there)| Record::Value(key, there.then_some(value)));
     let range = (pair(), pair(), any::<u64>(), vec(pair(), 0..4));
     let range = range.prop_map(|((from, _), (to, _), max, found)| Record::Range { from, to, max, found });
-    (object(), prop_oneof![value, range]).prop_map(|(object, record)| Fact { object, record })
+    let file = (ino(), name(), ino(), id(), id()).prop_map(|(dir, name, ino, cookie, size)| {
+        let root = baton_core::meta::format(Stamp::default(), Owner::ROOT).into_iter().last();
+        let Some((_, Some(Value::Inode(root)))) = root else { panic!("a new tree ends with its root") };
+        let (entry, kind) = (Entry { ino, kind: Kind::File, cookie: Cookie(cookie) }, Kind::File);
+        Fact { object: Object::Entry(dir, name), record: Record::File(entry, Inode { kind, size, ..root }) }
+    });
+    prop_oneof![(object(), prop_oneof![value, range]).prop_map(|(object, record)| Fact { object, record }), file]
 }
 
 pub(crate) fn to_node() -> impl Strategy<Value = ToNode> {

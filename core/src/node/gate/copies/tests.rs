@@ -2,6 +2,10 @@
 
 use super::*;
 use crate::limits::FORGOTTEN_AT_ONCE;
+use crate::meta::ops::ReadDir;
+use crate::meta::testing::World;
+use crate::meta::{Memory, Recording, Step, Txn};
+use crate::types::{Cookie, Cred, Stamp};
 use proptest::prelude::*;
 
 const MOUNTS: u64 = 3;
@@ -21,13 +25,16 @@ enum Event {
     Forget,
 }
 
+fn name(text: &str) -> Name {
+    Name::new(text.as_bytes()).unwrap()
+}
+
 fn object() -> impl Strategy<Value = Object> {
-    let name = |text: &[u8]| Name::new(text).unwrap();
     (0..INOS, 0..4u8).prop_map(move |(ino, part)| match (Ino(ino), part) {
         (ino, 0) => Object::Whole(ino),
         (ino, 1) => Object::Rights(ino),
-        (ino, 2) => Object::Entry(ino, name(b"a")),
-        (ino, _) => Object::Entry(ino, name(b"b")),
+        (ino, 2) => Object::Entry(ino, name("a")),
+        (ino, _) => Object::Entry(ino, name("b")),
     })
 }
 
@@ -56,9 +63,9 @@ fn assert_sound(copies: &Copies, now: u64) {
     assert_eq!(counted, copies.given_of);
     for ino in (0..INOS).map(Ino) {
         let all = copies.of.keys().filter(|(object, _)| object.ino() == ino);
-        assert!(copies.listed(Some(ino)).map(|(object, _)| object).eq(all));
+        assert!(copies.noted(Some(ino)).map(|(object, _)| object).eq(all));
     }
-    assert!(copies.listed(None).map(|(object, _)| object).eq(copies.of.keys()));
+    assert!(copies.noted(None).map(|(object, _)| object).eq(copies.of.keys()));
     for (conn, holder) in &copies.holders {
         assert!(holder.has.iter().all(|object| copies.get(*conn, object).is_some()));
     }
@@ -80,7 +87,7 @@ proptest! {
                     for conn in copies.ask_back(std::slice::from_ref(&object), None, now).into_keys() {
                         prop_assert!(copies.holders[&conn].has.contains(&object), "it is waited for in vain");
                     }
-prop_assert!(copies.holders(&object).all(|(conn, _)| !copies.has_nothing(conn, now)));
+                    prop_assert!(copies.holders(&object).all(|(conn, _)| !copies.has_nothing(conn, now)));
                 }
                 Event::Returned(conn, object) => drop(copies.returned(conn, &[object], now)),
                 Event::Pass(time) => {
@@ -109,5 +116,91 @@ fn the_copies_of_a_mount_that_is_gone_are_removed_in_steps() {
         assert_eq!(copies.of.len() as u64, left);
         let last = Object::Whole(Ino(all - 1 - left));
         assert!(copies.ask_back(&[last], None, LASTS).is_empty());
+    }
+}
+
+/// Returns a state with so many files in its root, and the facts with which listings bring them.
+fn listed_files(files: usize) -> (Memory, Vec<Fact>) {
+    let mut world = World::new();
+    (0..files).for_each(|number| _ = world.file(&number.to_string()));
+    let page = |after: usize| {
+        let query = Query::from(ReadDir { ino: Ino::ROOT, after: Cookie(after as u64), max: 1_000, attrs: true });
+        let recording = Recording::new(&world.store);
+        query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap();
+        recording.facts(&query)
+    };
+    let facts = (0..files).step_by(1_000).flat_map(|first| page(Cookie::FIRST.0 as usize + first + 1_000));
+    let facts = facts.filter(|fact| matches!(fact.record, Record::File(..))).collect();
+    (world.store, facts)
+}
+
+fn with_mounts() -> Copies {
+    let mut copies = Copies::default();
+    for conn in (0..MOUNTS).map(Conn) {
+        copies.empty(conn);
+        copies.renew(conn, LASTS);
+    }
+    copies
+}
+
+#[test]
+fn a_listed_directory_takes_one_note_and_a_change_recalls_only_its_object() {
+    let ((state, files), mut copies) = (listed_files(1_000), with_mounts());
+    assert!(files.iter().all(|file| copies.give_file(Conn(1), file, 1)));
+    assert_eq!((copies.given_out(), copies.of.len(), copies.holders[&Conn(1)].listed.ranges()), (3_000, 0, 3));
+    for changed in files[500].objects().map(|object| vec![object]) {
+        copies.single_out(&changed, &state).unwrap();
+        assert_eq!(copies.ask_back(&changed, None, 2), BTreeMap::from([(Conn(1), changed.clone())]));
+        assert!(!copies.give_file(Conn(1), &files[500], 2));
+        copies.returned(Conn(1), &changed, 3);
+    }
+    let new = [Object::Entry(Ino::ROOT, name("new"))];
+    copies.single_out(&new, &state).unwrap();
+    assert!(copies.ask_back(&new, None, 3).is_empty());
+    assert_eq!(copies.given_out(), 2_997);
+}
+
+#[test]
+fn all_names_of_a_large_directory_are_recalled_in_steps() {
+    let ((state, files), mut copies) = (listed_files(RECALLED_AT_ONCE + 10), with_mounts());
+    assert!(files.iter().all(|file| copies.give_file(Conn(1), file, 1)));
+    for expected in [RECALLED_AT_ONCE, 10] {
+        assert!(copies.are_given(Ino::ROOT));
+        (0..2).for_each(|_| copies.single_out_all_of(Ino::ROOT, &state).unwrap());
+        assert_eq!(copies.of.len(), expected);
+        let names = copies.given_objects(Ino::ROOT);
+        copies.ask_back(&names, None, 2);
+        copies.returned(Conn(1), &names, 2);
+    }
+    assert!(!copies.are_given(Ino::ROOT));
+}
+
+proptest! {
+    #[test]
+    fn listed_copies_behave_like_ordinary_ones(steps in prop::collection::vec((0..6u8, 0..MOUNTS, 0..5usize, 0..3usize), 0..60)) {
+        let (state, files) = listed_files(5);
+        let (mut copies, mut model) = (with_mounts(), with_mounts());
+        for (step, conn, file, part) in steps {
+            let (conn, file) = (Conn(conn), &files[file]);
+            let object = [file.objects().nth(part).unwrap()];
+            match step {
+                0 | 1 => {
+                    let may = file.objects().all(|object| model.may_give(conn, &object, CopyUse::Saves, 1));
+                    prop_assert_eq!(copies.give_file(conn, file, 1), may);
+                    file.objects().filter(|_| may).for_each(|object| _ = model.give(conn, &object, CopyUse::Saves, 1));
+                }
+                2 => [&mut copies, &mut model].into_iter().for_each(|all| _ = all.give(conn, &object[0], CopyUse::Protects, 1)),
+                3 => [&mut copies, &mut model].into_iter().for_each(|all| all.gave_back(conn, &object, &state)),
+                4 => {
+                    copies.single_out(&object, &state).unwrap();
+                    prop_assert_eq!(copies.ask_back(&object, Some(conn), 1), model.ask_back(&object, Some(conn), 1));
+                }
+                _ => prop_assert_eq!(copies.returned(conn, &object, 1), model.returned(conn, &object, 1)),
+            }
+            let all = |copies: &Copies, of| BTreeSet::from_iter(copies.in_use(of, &state, 1).map(|(object, conn, _)| (object, conn)));
+            let ino = object[0].ino();
+            prop_assert_eq!((all(&copies, None), all(&copies, Some(ino))), (all(&model, None), all(&model, Some(ino))));
+            prop_assert_eq!(copies.are_given(ino), model.are_given(ino));
+        }
     }
 }

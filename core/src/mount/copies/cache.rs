@@ -1,0 +1,206 @@
+//! The copies by their objects, and the memory that they take. A copy is an ordinary one ([`Held`]), or belongs to a
+//! [listed](super::listed) file. Callers see no difference: a file is singled out when they need its `Held`.
+
+use super::held::{Held, Times};
+use super::listed::Listed;
+use super::page::Rest;
+use crate::limits::FORGOTTEN_AT_ONCE;
+use crate::meta::{Fact, Inode, Key, Record, Value};
+use crate::types::{Ino, Kind, Object};
+use std::collections::{BTreeMap, btree_map};
+use std::ops::Range;
+
+#[derive(Default)]
+pub(crate) struct Cache {
+    held: BTreeMap<Object, Held>,
+    /// The memory that `held` takes.
+    bytes: usize,
+    listed: Listed,
+    /// Copies that have ended. They are freed in steps, because the kernel's pages cannot wait for that.
+    ended: btree_map::IntoIter<Object, Held>,
+}
+
+/// Looking.
+impl Cache {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes + self.listed.bytes
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.held.len() + 3 * self.listed.count()
+    }
+
+    pub(super) fn count_records(&self) -> usize {
+        self.held.len() + self.listed.count()
+    }
+
+    pub(super) fn count_ordinary(&self) -> usize {
+        self.held.len()
+    }
+
+    pub(crate) fn holds(&self, object: &Object) -> bool {
+        self.times(object).is_some()
+    }
+
+    pub(crate) fn times(&self, object: &Object) -> Option<&Times> {
+        self.held.get(object).map(|held| &held.times).or_else(|| self.listed.times(object))
+    }
+
+    /// Whether one record stands for this name, and for the rights and the whole of this file.
+    pub(crate) fn is_listed(&self, name: &Object, file: Ino) -> bool {
+        self.listed.has(name, file)
+    }
+
+    /// Returns the object that a name stands for, if there is a copy of the name.
+    pub(crate) fn found_by(&self, entry: &Object) -> Option<Ino> {
+        let Object::Entry(dir, name) = entry else { return None };
+        self.listed.entry(*dir, name).or_else(|| self.held.get(entry)?.entry()).map(|entry| entry.ino)
+    }
+
+    pub(crate) fn inode(&self, ino: Ino) -> Option<&Inode> {
+        self.listed.inode(ino).or_else(|| self.held.get(&Object::Whole(ino))?.inode())
+    }
+
+    /// Returns the known inodes with these numbers.
+    pub(crate) fn inodes(&self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &Inode)> {
+        let copies = self.held.range(Object::Whole(inos.start)..Object::Whole(inos.end));
+        copies.filter_map(|(object, held)| Some((object.ino(), held.inode()?))).chain(self.listed.inodes(inos))
+    }
+
+    /// Returns the objects of a file or directory of which there are copies.
+    pub(crate) fn objects_of(&self, ino: Ino) -> impl Iterator<Item = Object> {
+        let held = Object::all_of(ino).into_iter().flat_map(|all| self.held.range(all));
+        let file = self.listed.objects(ino).filter(move |object| object.ino() == ino);
+        let names = self.listed.names_in(ino).map(move |(name, _)| Object::Entry(ino, name.clone()));
+        held.map(|(object, _)| object.clone()).chain(file).chain(names)
+    }
+
+    /// Returns the known objects in a directory, without its subdirectories.
+    pub(crate) fn files_in(&self, dir: Ino) -> impl Iterator<Item = Ino> {
+        let [.., names] = Object::all_of(dir);
+        let entries = self.held.range(names).filter_map(|(_, held)| held.entry());
+        let entries = entries.chain(self.listed.names_in(dir).map(|(_, entry)| entry));
+        entries.filter(|entry| entry.kind != Kind::Directory).map(|entry| entry.ino)
+    }
+
+    /// Returns the value under a key, if it is known. `object` returns the object whose copy has to protect it.
+    pub(super) fn value(&self, key: &Key, object: impl FnOnce() -> Option<Object>) -> Option<Option<Value>> {
+        let listed = match key {
+            Key::Inode(ino) => self.listed.inode(*ino).cloned().map(Value::Inode),
+            Key::Entry(dir, name) => self.listed.entry(*dir, name).copied().map(Value::Entry),
+            _ => None,
+        };
+        listed.map(Some).or_else(|| self.held.get(&object()?)?.value(key).cloned())
+    }
+
+    /// Returns the known parts of a listing that begin at this key.
+    pub(super) fn listing_from(&self, from: &Key) -> impl Iterator<Item = Rest<'_>> {
+        let dir = if let Key::Listing(dir, _) = from { self.held.get(&Object::Whole(*dir)) } else { None };
+        dir.into_iter().flat_map(Held::pages).filter_map(move |page| page.rest(from))
+    }
+
+    /// Returns the objects of the least recently used copies that the kernel knows nothing of, and whose last use
+    /// `is_old`. A listed file counts as one of the `most`.
+    pub(super) fn least_used(
+        &self,
+        most: usize,
+        is_old: impl Fn(u64) -> bool,
+        is_in_use: impl Fn(&Object) -> bool,
+        now: u64,
+    ) -> Vec<Object> {
+        enum Unused<'c> {
+            Copy(&'c Object),
+            File(Ino),
+        }
+        let held = self.held.iter().filter(|(object, held)| held.times.are_over(now) && !is_in_use(object));
+        let held = held.map(|(object, held)| (held.times.used, Unused::Copy(object)));
+        let files = self.listed.unknown_to_kernel(now).filter(|(_, ino)| !is_in_use(&Object::Whole(*ino)));
+        let files = files.map(|(used, ino)| (used, Unused::File(ino)));
+        let mut unused: Vec<_> = held.chain(files).filter(|(used, _)| is_old(*used)).collect();
+        if unused.len() > most {
+            unused.select_nth_unstable_by_key(most, |(used, _)| *used);
+        }
+        let mut objects = Vec::new();
+        for (_, unused) in unused.into_iter().take(most) {
+            match unused {
+                Unused::Copy(object) => objects.push(object.clone()),
+                Unused::File(ino) => objects.extend(self.listed.objects(ino)),
+            }
+        }
+        objects
+    }
+}
+
+/// Changing.
+impl Cache {
+    /// Returns the times of a copy, which counts as used now.
+    pub(crate) fn use_copy(&mut self, object: &Object, now: u64) -> Option<&mut Times> {
+        let times = self.held.get_mut(object).map(|held| &mut held.times).or_else(|| self.listed.times_mut(object))?;
+        times.used = now;
+        Some(times)
+    }
+
+    pub(crate) fn get_mut(&mut self, object: &Object) -> Option<&mut Held> {
+        self.single_out(object);
+        self.held.get_mut(object)
+    }
+
+    pub(crate) fn remove(&mut self, object: &Object) -> Option<Held> {
+        self.single_out(object);
+        self.held.remove(object).inspect(|held| self.bytes -= held.weight(object))
+    }
+
+    pub(crate) fn insert(&mut self, object: Object, held: Held) {
+        self.remove(&object);
+        self.bytes += held.weight(&object);
+        self.held.insert(object, held);
+    }
+
+    fn single_out(&mut self, object: &Object) {
+        for (object, held) in self.listed.single_out(object).into_iter().flatten() {
+            self.bytes += held.weight(&object);
+            self.held.insert(object, held);
+        }
+    }
+
+    /// Keeps a node's fact, as far as it is about objects that are wanted. `room` bounds the bytes of one listing.
+    pub(super) fn take(&mut self, fact: Fact, is_wanted: impl Fn(&Object) -> bool, room: usize, now: u64) {
+        self.ended.next();
+        self.listed.free_ended(1);
+        if let (Object::Entry(dir, name), Record::File(entry, inode)) = (&fact.object, &fact.record)
+            && fact.objects().all(|object| is_wanted(&object) && !self.held.contains_key(&object))
+            && self.listed.add((*dir, name.clone()), *entry, inode, now)
+        {
+            return;
+        }
+        for fact in fact.parts().filter(|fact| is_wanted(&fact.object)) {
+            let is_of_use = !fact.shrinks() && !fact.is_rights_of_file();
+            self.keep(fact.object, Some(fact.record).filter(|_| is_of_use), Held::new, room, now);
+        }
+    }
+
+    /// Adds a record to the copy of an object. `new` makes the copy if there is none yet.
+    pub(super) fn keep(&mut self, object: Object, record: Option<Record>, new: fn(u64) -> Held, room: usize, now: u64) {
+        self.single_out(&object);
+        let held = self.held.entry(object.clone()).and_modify(|held| self.bytes -= held.weight(&object));
+        let held = held.or_insert_with(|| new(now));
+        held.times.used = now;
+        record.into_iter().for_each(|record| held.keep(record, room));
+        self.bytes += held.weight(&object);
+    }
+
+    pub(super) fn clear(&mut self) {
+        let held = std::mem::take(&mut self.held);
+        if held.len() > self.ended.len() {
+            self.ended = held.into_iter();
+        }
+        self.bytes = 0;
+        self.listed.clear();
+    }
+
+    /// Frees some of the copies that have ended.
+    pub(crate) fn free_ended(&mut self) {
+        self.ended.nth(FORGOTTEN_AT_ONCE);
+        self.listed.free_ended(FORGOTTEN_AT_ONCE);
+    }
+}

@@ -1,0 +1,146 @@
+//! # The files that listings brought
+//!
+//! The mount has three copies of a listed file: of its name, its rights and the whole file. Most files are only looked
+//! at, so one record stands for all three, in a third of the memory. A file is *singled out* into three ordinary copies
+//! as soon as one of them needs a life of its own: when it is recalled or given back, or the file is opened or changed.
+//!
+//! Invariants:
+//! * no object of a file here has an ordinary copy;
+//! * the kernel knows such a file only by its listed name, so the name and the rights have the same times.
+
+use super::held::{Held, Times};
+use super::page::NAME_BYTES;
+use crate::meta::{Entry, Inode, Key, Value};
+use crate::types::{Ino, Name, Object};
+use std::collections::{BTreeMap, btree_map};
+use std::ops::Range;
+
+type Place = (Ino, Name);
+
+#[derive(Default)]
+pub(super) struct Listed {
+    files: BTreeMap<Ino, Box<File>>,
+    names: BTreeMap<Place, Entry>,
+    /// The memory that both maps take.
+    pub(super) bytes: usize,
+    /// Files whose copies have ended. They are freed in steps.
+    ended: (btree_map::IntoIter<Ino, Box<File>>, btree_map::IntoIter<Place, Entry>),
+}
+
+struct File {
+    place: Place,
+    inode: Inode,
+    name: Times,
+    whole: Times,
+}
+
+impl File {
+    /// Returns the memory for the file. The nodes of a B-tree that grows at one end are half full.
+    fn weight(&self) -> usize {
+        let in_maps = 2 * (size_of::<(Ino, Box<File>)>() + size_of::<(Place, Entry)>());
+        size_of::<File>() + in_maps + NAME_BYTES + self.place.1.as_bytes().len() + self.inode.target.len()
+    }
+
+    fn objects(&self, ino: Ino) -> [Object; 3] {
+        [Object::Entry(self.place.0, self.place.1.clone()), Object::Rights(ino), Object::Whole(ino)]
+    }
+}
+
+impl Listed {
+    pub(super) fn count(&self) -> usize {
+        self.files.len()
+    }
+
+    /// Adds a file, or notes that it is used. Returns `false` if the file is here under another name, or the name for
+    /// another file.
+    pub(super) fn add(&mut self, place: Place, entry: Entry, inode: &Inode, now: u64) -> bool {
+        match (self.files.entry(entry.ino), self.names.entry(place.clone())) {
+            (btree_map::Entry::Vacant(file), btree_map::Entry::Vacant(name)) => {
+                name.insert(entry);
+                let new = File { place, inode: inode.clone(), name: Times::new(now), whole: Times::new(now) };
+                self.bytes += file.insert(Box::new(new)).weight();
+            }
+            (btree_map::Entry::Occupied(mut file), _) if file.get().place == place && file.get().inode == *inode => {
+                file.get_mut().whole.used = now;
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    pub(super) fn entry(&self, dir: Ino, name: &Name) -> Option<&Entry> {
+        self.names.get(&(dir, name.clone()))
+    }
+
+    pub(super) fn inode(&self, ino: Ino) -> Option<&Inode> {
+        self.files.get(&ino).map(|file| &file.inode)
+    }
+
+    pub(super) fn inodes(&self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &Inode)> {
+        self.files.range(inos).map(|(ino, file)| (*ino, &file.inode))
+    }
+
+    pub(super) fn names_in(&self, dir: Ino) -> impl Iterator<Item = (&Name, &Entry)> {
+        let names = self.names.range((dir, Name::first())..).take_while(move |((of, _), _)| *of == dir);
+        names.map(|((_, name), entry)| (name, entry))
+    }
+
+    /// Whether a file is here under this name.
+    pub(super) fn has(&self, name: &Object, ino: Ino) -> bool {
+        let Object::Entry(dir, name) = name else { return false };
+        self.files.get(&ino).is_some_and(|file| (file.place.0, &file.place.1) == (*dir, name))
+    }
+
+    fn file_of(&self, object: &Object) -> Option<Ino> {
+        match object {
+            Object::Entry(dir, name) => self.entry(*dir, name).map(|entry| entry.ino),
+            Object::Rights(ino) | Object::Whole(ino) => Some(*ino),
+        }
+    }
+
+    pub(super) fn times(&self, object: &Object) -> Option<&Times> {
+        let file = self.files.get(&self.file_of(object)?)?;
+        Some(if matches!(object, Object::Whole(_)) { &file.whole } else { &file.name })
+    }
+
+    pub(super) fn times_mut(&mut self, object: &Object) -> Option<&mut Times> {
+        let ino = self.file_of(object)?;
+        let file = self.files.get_mut(&ino)?;
+        Some(if matches!(object, Object::Whole(_)) { &mut file.whole } else { &mut file.name })
+    }
+
+    /// Removes the file to which an object belongs, and returns its three copies.
+    pub(super) fn single_out(&mut self, object: &Object) -> Option<[(Object, Held); 3]> {
+        let ino = self.file_of(object)?;
+        let file = self.files.remove(&ino)?;
+        self.bytes -= file.weight();
+        let entry = self.names.remove(&file.place).map(Value::Entry);
+        let [name, rights, whole] = file.objects(ino);
+        let [mut of_name, mut of_rights, mut of_whole] = [file.name, file.name, file.whole].map(Held::with);
+        of_name.keep_value(Key::Entry(file.place.0, file.place.1), entry);
+        of_rights.names.extend((file.name.until > 0).then(|| name.clone()));
+        of_whole.keep_value(Key::Inode(ino), Some(Value::Inode(file.inode)));
+        Some([(name, of_name), (rights, of_rights), (whole, of_whole)])
+    }
+
+    /// Returns the files that the kernel knows nothing of, each with the time of its last use.
+    pub(super) fn unknown_to_kernel(&self, now: u64) -> impl Iterator<Item = (u64, Ino)> {
+        let unknown = self.files.iter().filter(move |(_, file)| file.name.are_over(now) && file.whole.are_over(now));
+        unknown.map(|(ino, file)| (file.name.used.max(file.whole.used), *ino))
+    }
+
+    pub(super) fn objects(&self, ino: Ino) -> impl Iterator<Item = Object> {
+        self.files.get(&ino).into_iter().flat_map(move |file| file.objects(ino))
+    }
+
+    pub(super) fn clear(&mut self) {
+        let Listed { files, names, ended, .. } = std::mem::take(self);
+        self.ended = if files.len() > ended.0.len() { (files.into_iter(), names.into_iter()) } else { ended };
+    }
+
+    /// Frees this many of the files whose copies have ended.
+    pub(super) fn free_ended(&mut self, files: usize) {
+        self.ended.0.by_ref().take(files).for_each(drop);
+        self.ended.1.by_ref().take(files).for_each(drop);
+    }
+}

@@ -1,0 +1,116 @@
+//! # The copies that listings brought to one mount
+//!
+//! A listing brings three copies for each file: of its name, its rights and the whole file. Most of them are never
+//! recalled, so they get no notes of their own. A directory has one note, with the places of its listed names. The
+//! files themselves are ranges of inode numbers, in which all directories share.
+//!
+//! ```text
+//!   names of directory 7: places 3..1003      rights: inodes 8..1008      wholes: inodes 8..1008
+//!
+//!   a write to file 500:                                                  wholes: 8..500, 501..1008
+//!                                                                         an ordinary copy of 500, which is recalled
+//! ```
+//! Invariant: a name leaves its directory's note before it changes. So the state still says which name has a place.
+//! After a mount's own changes of a delegated directory, a place may have no name any more, and stands for nothing.
+
+use crate::meta::{Entry, Fault, Key, Store, Value};
+use crate::types::{Cookie, Ino, Numbers, Object};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+#[derive(Default)]
+pub(super) struct Listed {
+    names: BTreeMap<Ino, Numbers>,
+    rights: Numbers,
+    wholes: Numbers,
+    /// The number of copies.
+    pub(super) count: usize,
+    /// The time of the last listing.
+    pub(super) since: u64,
+}
+
+impl Listed {
+    /// Notes the copies of a file in a directory. Returns how many of them are new.
+    pub(super) fn add(&mut self, dir: Ino, &Entry { ino, cookie, .. }: &Entry, now: u64) -> usize {
+        let new = [self.names.entry(dir).or_default().insert(cookie), self.rights.insert(ino), self.wholes.insert(ino)];
+        let new = new.into_iter().filter(|is_new| *is_new).count();
+        (self.count, self.since) = (self.count + new, now);
+        new
+    }
+
+    /// Whether there is a copy of any object of this file or directory.
+    pub(super) fn has_any_of(&self, ino: Ino) -> bool {
+        self.wholes.contains(ino) || self.rights.contains(ino) || self.names.contains_key(&ino)
+    }
+
+    /// Removes the copy of an object. Returns whether there was one.
+    pub(super) fn remove(&mut self, object: &Object, state: &impl Store) -> Result<bool, Fault> {
+        let was_here = match object {
+            Object::Whole(ino) => self.wholes.remove(*ino),
+            Object::Rights(ino) => self.rights.remove(*ino),
+            Object::Entry(dir, _) if !self.names.contains_key(dir) => false,
+            Object::Entry(dir, name) => match state.get(&Key::Entry(*dir, name.clone()))? {
+                Some(Value::Entry(entry)) => self.remove_place(*dir, entry.cookie),
+                _ => false,
+            },
+        };
+        self.count -= usize::from(was_here);
+        Ok(was_here)
+    }
+
+    /// Removes and returns the copies of a file's or directory's objects, with `names` names at most.
+    pub(super) fn remove_all_of(&mut self, ino: Ino, names: usize, state: &impl Store) -> Result<Vec<Object>, Fault> {
+        let mut removed = Vec::new();
+        while removed.len() < names
+            && let Some(place) = self.first_place(ino)
+        {
+            removed.extend(name_at(ino, place, state)?);
+            self.count -= usize::from(self.remove_place(ino, place));
+        }
+        for object in [Object::Whole(ino), Object::Rights(ino)] {
+            if self.remove(&object, state)? {
+                removed.push(object);
+            }
+        }
+        Ok(removed)
+    }
+
+    fn first_place(&self, dir: Ino) -> Option<Cookie> {
+        Some(Cookie(self.names.get(&dir)?.ranges().next()?.start))
+    }
+
+    fn remove_place(&mut self, dir: Ino, place: Cookie) -> bool {
+        let Some(places) = self.names.get_mut(&dir) else { return false };
+        let was_here = places.remove(place);
+        if places.is_empty() {
+            self.names.remove(&dir);
+        }
+        was_here
+    }
+
+    /// Returns the copies of one file's or directory's objects, or all copies.
+    pub(super) fn objects(&self, of: Option<Ino>, state: &impl Store) -> impl Iterator<Item = Object> {
+        let (first, last) = of.map_or((0, u64::MAX - 1), |ino| (ino.0, ino.0));
+        let within = move |range: std::ops::Range<u64>| range.start.max(first)..range.end.min(last.saturating_add(1));
+        let files = [(&self.wholes, Object::Whole as fn(Ino) -> Object), (&self.rights, Object::Rights)];
+        let files =
+            files.into_iter().flat_map(move |(inos, object)| inos.ranges().flat_map(within).map(Ino).map(object));
+        let names = self.names.range(Ino(first)..=Ino(last)).flat_map(move |(dir, places)| {
+            places.ranges().flatten().filter_map(move |place| name_at(*dir, Cookie(place), state).ok()?)
+        });
+        files.chain(names)
+    }
+
+    /// Returns the number of ranges, on which the memory depends.
+    #[cfg(test)]
+    pub(super) fn ranges(&self) -> usize {
+        self.names.values().chain([&self.rights, &self.wholes]).map(|numbers| numbers.ranges().len()).sum()
+    }
+}
+
+fn name_at(dir: Ino, place: Cookie, state: &impl Store) -> Result<Option<Object>, Fault> {
+    Ok(match state.get(&Key::Listing(dir, Reverse(place)))? {
+        Some(Value::Listing(name)) => Some(Object::Entry(dir, name)),
+        _ => None,
+    })
+}
