@@ -43,6 +43,12 @@ pub enum Planted {
     ListedAttributesKept,
     /// A kernel keeps the entries of a listing though the mount has no copies of them.
     ListingUncovered,
+    /// A recall misses the copy of the name of a file that came with a listing.
+    ListedNameUnrecalled,
+    /// A recall misses the copy of the rights of a file that came with a listing.
+    ListedRightsUnrecalled,
+    /// A recall misses the copy of the attributes of a file that came with a listing.
+    ListedFileUnrecalled,
     /// A mount takes a layout for that of the next version of its file.
     LayoutOutlivesChange,
     /// A kernel keeps pages that it was told to forget.
@@ -84,7 +90,7 @@ pub enum Planted {
 }
 
 impl Planted {
-    pub const ALL: [Planted; 29] = [
+    pub const ALL: [Planted; 32] = [
         Planted::EarlyPersisted,
         Planted::StaleReader,
         Planted::SliceNotStored,
@@ -104,6 +110,9 @@ impl Planted {
         Planted::ListedNamesKept,
         Planted::ListedAttributesKept,
         Planted::ListingUncovered,
+        Planted::ListedNameUnrecalled,
+        Planted::ListedRightsUnrecalled,
+        Planted::ListedFileUnrecalled,
         Planted::LayoutOutlivesChange,
         Planted::PagesKept,
         Planted::PagesOutliveLease,
@@ -150,6 +159,9 @@ impl Planted {
             Planted::ListedNamesKept => "listed-names-kept",
             Planted::ListedAttributesKept => "listed-attributes-kept",
             Planted::ListingUncovered => "listing-uncovered",
+            Planted::ListedNameUnrecalled => "listed-name-unrecalled",
+            Planted::ListedRightsUnrecalled => "listed-rights-unrecalled",
+            Planted::ListedFileUnrecalled => "listed-file-unrecalled",
             Planted::LayoutOutlivesChange => "layout-outlives-change",
             Planted::PagesKept => "pages-kept",
             Planted::PagesOutliveLease => "pages-outlive-lease",

@@ -168,6 +168,13 @@ fn a_recall_that_is_answered_before_it_is_done_is_seen() {
 }
 
 #[test]
+fn a_recall_that_misses_a_copy_of_a_listed_file_is_seen() {
+    for planted in [Planted::ListedNameUnrecalled, Planted::ListedRightsUnrecalled, Planted::ListedFileUnrecalled] {
+        is_seen(planted, 1_000);
+    }
+}
+
+#[test]
 fn a_kernel_that_keeps_too_much_of_a_listing_is_seen() {
     for planted in [Planted::ListedNamesKept, Planted::ListedAttributesKept, Planted::ListingUncovered] {
         is_seen(planted, 1_000);

@@ -3,10 +3,11 @@
 use crate::planted::Planted;
 use crate::scene::Scene;
 use baton_core::meta::ops::WriteAt;
-use baton_core::meta::{Answer, Op, Terms};
+use baton_core::meta::{Answer, Op, Record, Terms};
 use baton_core::mount::Valid;
 use baton_core::session::{Command, Reply, ToMount, ToNode};
-use baton_core::types::SessionId;
+use baton_core::types::{Object, SessionId};
+use std::collections::BTreeSet;
 
 #[derive(Default)]
 pub(super) struct Mistakes {
@@ -16,6 +17,8 @@ pub(super) struct Mistakes {
     /// The last terms that the mount has got, and when it was first told that its session had ended.
     terms: Terms,
     gone: Option<u64>,
+    /// The copies that came with listed files, and that a recall will miss.
+    listed: BTreeSet<Object>,
 }
 
 /// The numbers that [`Planted::CommandTwice`] has changed.
@@ -36,6 +39,10 @@ pub(super) enum Heard {
 
 impl Mistakes {
     pub(super) fn hear(&mut self, scene: &mut Scene, planted: Planted, message: ToMount) -> Heard {
+        if let ToMount::Answer { facts, .. } = &message {
+            let files = facts.iter().filter(|fact| matches!(fact.record, Record::File(..)));
+            self.listed.extend(files.flat_map(|file| file.objects()).filter(|object| is_missed(planted, object)));
+        }
         let message = match (planted, message) {
             (Planted::CommandTwice, message) => self.twice.hear(message),
             (Planted::LockBeforeItsTurn, ToMount::Replies(replies)) => {
@@ -47,6 +54,10 @@ impl Mistakes {
             }
             // Answer the recall, but keep the copies.
             (Planted::RecallUnheeded, ToMount::Recall(objects)) => return Heard::Answer(ToNode::Returned(objects)),
+            (_, ToMount::Recall(objects)) if objects.iter().any(|object| self.listed.contains(object)) => {
+                self.listed.retain(|object| !objects.contains(object));
+                return Heard::Answer(ToNode::Returned(objects));
+            }
             (Planted::LongLease, ToMount::Lease { sent, lasts, date, delegates }) => {
                 ToMount::Lease { sent, lasts: lasts * 5, date, delegates }
             }
@@ -121,6 +132,15 @@ impl Mistakes {
             _ => {}
         }
         message
+    }
+}
+
+/// Whether a recall misses this kind of a listed file's copies.
+fn is_missed(planted: Planted, object: &Object) -> bool {
+    match object {
+        Object::Entry(..) => planted == Planted::ListedNameUnrecalled,
+        Object::Rights(_) => planted == Planted::ListedRightsUnrecalled,
+        Object::Whole(_) => planted == Planted::ListedFileUnrecalled,
     }
 }
 
