@@ -15,6 +15,8 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 const NAME_MAX: usize = 64;
 /// The highest quota of sessions or requests.
 pub const QUOTA_MAX: u32 = 1024;
+/// The lowest quota of bytes, in MiB. Each half of it has room for two of the largest messages.
+pub const MEBIBYTES_MIN: u32 = 16;
 const HEADER: &str = "baton-standing-bin";
 
 /// A caller's rights, and the cluster's public keys with the newest last.
@@ -36,12 +38,13 @@ impl Standing {
 
 messages! {
     Standing = v1::Standing { rights, cluster };
-    Rights = v1::Rights { read_only, root, squash, until, sessions, requests } if quotas_fit;
+    Rights = v1::Rights { read_only, root, squash, until, sessions, requests, mebibytes } if quotas_fit;
     Invite = v1::Invite { name, rights, by, ticket, within } if names_fit;
     AccessOrder = v1::AccessOrder { request, revision, change };
 }
 
 fn quotas_fit(rights: &Rights) -> Result<(), BadMessage> {
+    at_least(rights.mebibytes.unwrap_or(MEBIBYTES_MIN) as usize, MEBIBYTES_MIN as usize, "mebibytes")?;
     [(rights.sessions, "sessions"), (rights.requests, "requests")].into_iter().try_for_each(|(quota, field)| {
         at_least(quota as usize, 1, field).and(at_most(quota as usize, QUOTA_MAX as usize, field))
     })

@@ -88,6 +88,12 @@ fn plain(why: &str) -> &str {
     why.split(" (os error").next().unwrap_or(why)
 }
 
+/// Parses a size such as `64M` or `2G`.
+fn mebibytes(text: &str) -> Option<u32> {
+    let scaled = |units: [char; 2], unit: u32| text.strip_suffix(units)?.parse::<u32>().ok()?.checked_mul(unit);
+    scaled(['M', 'm'], 1).or_else(|| scaled(['G', 'g'], 1 << 10))
+}
+
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::io("start"))
 }

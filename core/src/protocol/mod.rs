@@ -9,5 +9,7 @@ mod version;
 
 pub use batch::{Batch, Item};
 pub use messages::{Parcel, Seat, ToPeer, TreeId, Walked, WhyOver};
-pub use version::{DELEGATES, KNOWS_GUESTS, Speaks, Unspoken, Written, all_spoken, decode_batch, encode_batch};
+pub use version::{
+    DELEGATES, KNOWS_GUESTS, LIMITS_BYTES, Speaks, Unspoken, Written, all_spoken, decode_batch, encode_batch,
+};
 pub(crate) use version::{NAMES_SERVICES, UNNAMED, newest_of};

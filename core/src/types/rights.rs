@@ -17,6 +17,7 @@ pub enum Principal {
 
 /// The rights of a principal that is no operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Record", into = "Record")]
 pub struct Rights {
     pub read_only: bool,
     /// The folder outside of which nothing can be used.
@@ -28,12 +29,47 @@ pub struct Rights {
     pub sessions: u32,
     /// The most requests under way at one node, apart from the sessions' own streams. Each has one slice at most.
     pub requests: u32,
+    /// The quota of bytes in MiB, if an operator has chosen one: see [`Rights::bytes`].
+    pub mebibytes: Option<u32>,
+}
+
+/// The stored form of [`Rights`]. The last number has the requests, and above them the quota of bytes, which formats
+/// before version 17 did not have.
+#[derive(Serialize, Deserialize)]
+struct Record(bool, Ino, Squash, Option<i64>, u32, u64);
+
+impl From<Rights> for Record {
+    fn from(Rights { read_only, root, squash, until, sessions, requests, mebibytes }: Rights) -> Record {
+        let quotas = u64::from(mebibytes.unwrap_or(0)) << u32::BITS | u64::from(requests);
+        Record(read_only, root, squash, until, sessions, quotas)
+    }
+}
+
+impl From<Record> for Rights {
+    fn from(Record(read_only, root, squash, until, sessions, quotas): Record) -> Rights {
+        let mebibytes = Some((quotas >> u32::BITS) as u32).filter(|chosen| *chosen > 0);
+        Rights { read_only, root, squash, until, sessions, requests: quotas as u32, mebibytes }
+    }
 }
 
 impl Rights {
     /// The whole tree as any user. The quotas suffice for a few busy mounts, and many commands beside them.
-    pub const USUAL: Rights =
-        Rights { read_only: false, root: Ino::ROOT, squash: Squash::None, until: None, sessions: 32, requests: 32 };
+    pub const USUAL: Rights = Rights {
+        read_only: false,
+        root: Ino::ROOT,
+        squash: Squash::None,
+        until: None,
+        sessions: 32,
+        requests: 32,
+        mebibytes: None,
+    };
+
+    /// Returns the most bytes that one node holds for the principal: one half for slices under way, and the other for
+    /// answers that were not read yet.
+    pub fn bytes(&self) -> u64 {
+        const USUAL_MEBIBYTES: u32 = 256;
+        u64::from(self.mebibytes.unwrap_or(USUAL_MEBIBYTES)) << 20
+    }
 
     /// Whether objects may be delegated to the mount. A holder chooses timestamps and can keep others waiting, so it
     /// must be trusted with the whole tree.
@@ -69,6 +105,20 @@ impl Squash {
                 Cred { uid: mapped(&claimed.uid), gid: mapped(&claimed.gid), groups }
             }
             Squash::All(Owner { uid, gid }) => Cred { uid, gid, groups: Some(Vec::new()) },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rights_without_a_quota_of_bytes_are_stored_as_in_earlier_formats() {
+        let earlier = postcard::to_allocvec(&(false, Ino::ROOT, Squash::None, None::<i64>, 32_u32, 32_u32)).unwrap();
+        assert_eq!(postcard::to_allocvec(&Rights::USUAL).unwrap(), earlier);
+        for rights in [Rights::USUAL, Rights { requests: 1024, mebibytes: Some(u32::MAX), ..Rights::USUAL }] {
+            assert_eq!(postcard::from_bytes(&postcard::to_allocvec(&rights).unwrap()), Ok(rights));
         }
     }
 }

@@ -185,8 +185,13 @@ impl NodeHandle {
 
     /// Fails unless every node can tell principals apart. An older build would take everybody for an operator.
     pub(crate) fn knows_guests(&self) -> Result<(), tonic::Status> {
+        self.is_in_force(KNOWS_GUESTS)
+    }
+
+    /// Fails unless this version is in force, or a later one.
+    pub(crate) fn is_in_force(&self, version: u32) -> Result<(), tonic::Status> {
         match self.reader.with_state(|state| in_force(state)) {
-            Ok(Some(KNOWS_GUESTS..)) => Ok(()),
+            Ok(Some(in_force)) if in_force >= version => Ok(()),
             _ => Err(tonic::Status::unavailable("not all nodes are running with this version yet; see `baton status`")),
         }
     }

@@ -1,10 +1,11 @@
 use super::door::{Caller, Role, beyond};
-use super::outgoing::{Outgoing, Sent, outgoing};
+use super::outgoing::{Budget, Outgoing, Sent, outgoing};
 use crate::handle::NodeHandle;
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Principal, PublicKey};
 use baton_proto::Standing;
 use baton_proto::v1::{self, mount_server::Mount};
+use std::sync::Once;
 use tonic::{Request, Response, Status, Streaming};
 
 /// The service for mounts: an ordered stream in each direction.
@@ -20,7 +21,10 @@ impl Mount for MountService {
     async fn session(&self, request: Request<Streaming<v1::ToNode>>) -> Result<Response<Self::SessionStream>, Status> {
         let caller = Caller::of(request.extensions())?;
         let (who, rights) = caller.standing()?;
-        let (outgoing, sent) = outgoing();
+        let (outgoing, sent) = outgoing(match &caller.role {
+            Role::Limited(account) => account.answers.clone(),
+            _ => Budget::of(&rights),
+        });
         tokio::spawn(listen(self.node.clone(), (caller, who), request.into_inner(), outgoing));
         let mut response = Response::new(sent);
         Standing { rights, cluster: self.cluster.clone() }.put_in(response.metadata_mut());
@@ -34,12 +38,14 @@ async fn listen(
     mut incoming: Streaming<v1::ToNode>,
     outgoing: Outgoing,
 ) {
-    let (sink, role) = (outgoing.clone(), caller.role.clone());
+    let (sink, to, logged) = (outgoing.clone(), caller.clone(), Once::new());
     let conn = node.attach_as(who, move |message| {
-        if let Role::Limited(account) = &role {
+        if let Role::Limited(account) = &to.role {
             account.show(&message);
         }
-        sink.tell(message);
+        if !sink.tell(message) && matches!(to.role, Role::Limited(_)) {
+            logged.call_once(|| _ = to.refuse("Mount/Session", beyond("bytes")));
+        }
     });
     let mut is_first = true;
     loop {
@@ -63,7 +69,7 @@ async fn listen(
             // Most queries of operators are answered here, without the machine.
             Ok(ToNode::Ask { id, cred, query, keep: false }) if who == Principal::Operator => {
                 match node.ask_now(&cred, &query).inspect(|_| conn.count(&query)) {
-                    Some(reply) => outgoing.tell(ToMount::Answer { id, reply, facts: Vec::new() }),
+                    Some(reply) => _ = outgoing.tell(ToMount::Answer { id, reply, facts: Vec::new() }),
                     None => conn.tell_in_turn(ToNode::Ask { id, cred, query, keep: false }, bytes).await,
                 }
             }

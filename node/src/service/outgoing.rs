@@ -1,7 +1,11 @@
 //! The queue of messages to a mount, with flow control. While a mount does not read its answers, the node reads nothing
 //! more from that mount. Messages that the mount did not ask for, such as recalls, are always queued.
+//!
+//! Thousands of short questions may be at the machine already, and each can have megabytes as its answer. So an answer
+//! is dropped while the unread messages exceed a [`Budget`]. A mount repeats a question that gets no answer.
 
 use baton_core::session::ToMount;
+use baton_core::types::Rights;
 use baton_proto::{size_of, v1};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,41 +20,81 @@ const UNREAD_MAX: usize = 8 << 20;
 
 type Message = Result<v1::ToMount, Status>;
 
-#[derive(Default)]
+/// The unread bytes of all streams that share one quota.
+pub(crate) struct Budget {
+    used: AtomicUsize,
+    max: usize,
+}
+
+impl Budget {
+    pub(crate) fn of(rights: &Rights) -> Arc<Budget> {
+        let max = usize::try_from(rights.bytes() / 2).unwrap_or(usize::MAX);
+        Arc::new(Budget { used: AtomicUsize::new(0), max })
+    }
+}
+
+/// The unread bytes of one stream.
 struct Unread {
     bytes: AtomicUsize,
     less: Notify,
+    budget: Arc<Budget>,
+}
+
+/// The bytes of a queued message. They count until the message is taken, or its stream is gone.
+struct Counted {
+    bytes: usize,
+    unread: Arc<Unread>,
+}
+
+impl Counted {
+    fn new(bytes: usize, unread: &Arc<Unread>) -> Counted {
+        unread.bytes.fetch_add(bytes, Ordering::Relaxed);
+        unread.budget.used.fetch_add(bytes, Ordering::Relaxed);
+        Counted { bytes, unread: unread.clone() }
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.unread.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.unread.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.unread.less.notify_one();
+    }
 }
 
 #[derive(Clone)]
 pub(crate) struct Outgoing {
-    queue: mpsc::UnboundedSender<(Message, usize)>,
+    queue: mpsc::UnboundedSender<(Message, Counted)>,
     unread: Arc<Unread>,
 }
 
 /// The receiving end of the queue, from which the transport reads.
 pub(crate) struct Sent {
-    queue: mpsc::UnboundedReceiver<(Message, usize)>,
-    unread: Arc<Unread>,
+    queue: mpsc::UnboundedReceiver<(Message, Counted)>,
 }
 
-pub(crate) fn outgoing() -> (Outgoing, Sent) {
+pub(crate) fn outgoing(budget: Arc<Budget>) -> (Outgoing, Sent) {
     let (to, queue) = mpsc::unbounded_channel();
-    let unread = Arc::<Unread>::default();
-    (Outgoing { queue: to, unread: unread.clone() }, Sent { queue, unread })
+    let unread = Arc::new(Unread { bytes: AtomicUsize::new(0), less: Notify::new(), budget });
+    (Outgoing { queue: to, unread }, Sent { queue })
 }
 
 impl Outgoing {
-    pub(crate) fn tell(&self, message: ToMount) {
+    /// Queues a message. Returns `false` if it was an answer for which the budget has no room.
+    pub(crate) fn tell(&self, message: ToMount) -> bool {
+        let (is_answer, budget) = (matches!(message, ToMount::Answer { .. }), &self.unread.budget);
         let message = v1::ToMount::from(message);
         let bytes = size_of(&message);
-        self.unread.bytes.fetch_add(bytes, Ordering::Relaxed);
-        let _gone = self.queue.send((Ok(message), bytes));
+        if is_answer && budget.used.load(Ordering::Relaxed) + bytes > budget.max {
+            return false;
+        }
+        let _gone = self.queue.send((Ok(message), Counted::new(bytes, &self.unread)));
+        true
     }
 
     /// Sends an error as the last message.
     pub(crate) fn fail(&self, why: Status) {
-        let _gone = self.queue.send((Err(why), 0));
+        let _gone = self.queue.send((Err(why), Counted::new(0, &self.unread)));
     }
 
     /// Waits until the mount has read enough, or is gone. Returns whether this function had to wait and the mount has
@@ -59,6 +103,9 @@ impl Outgoing {
         let mut read = false;
         loop {
             let less = self.unread.less.notified();
+            if self.queue.is_closed() {
+                return false;
+            }
             if self.unread.bytes.load(Ordering::Relaxed) <= UNREAD_MAX {
                 return read;
             }
@@ -74,10 +121,7 @@ impl Stream for Sent {
     type Item = Message;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Message>> {
-        let Some((message, bytes)) = ready!(self.queue.poll_recv(context)) else { return Poll::Ready(None) };
-        self.unread.bytes.fetch_sub(bytes, Ordering::Relaxed);
-        self.unread.less.notify_one();
-        Poll::Ready(Some(message))
+        Poll::Ready(ready!(self.queue.poll_recv(context)).map(|(message, _counted)| message))
     }
 }
 
@@ -91,9 +135,20 @@ mod tests {
         ToMount::Answer { id: 1, reply, facts: Vec::new() }
     }
 
+    #[test]
+    fn streams_share_a_budget_beyond_which_only_answers_are_dropped() {
+        let budget = Budget::of(&Rights { mebibytes: Some(16), ..Rights::USUAL });
+        let [(one, unread), (other, _unread)] = [(); 2].map(|()| outgoing(budget.clone()));
+        let queued = (0..10_000).filter(|_| one.tell(answer())).count();
+        assert_eq!(queued, (8 << 20) / size_of(&v1::ToMount::from(answer())));
+        assert!(!other.tell(answer()) && other.tell(ToMount::Recall(Vec::new())));
+        drop(unread);
+        assert!(other.tell(answer()), "a stream that is gone takes nothing of the budget");
+    }
+
     #[tokio::test(flavor = "current_thread")]
     async fn a_mount_that_does_not_read_is_not_heard_until_it_does() {
-        let (outgoing, mut sent) = outgoing();
+        let (outgoing, mut sent) = outgoing(Budget::of(&Rights::USUAL));
         let hears = outgoing.clone();
         let mut told = 0;
         while outgoing.unread.bytes.load(Ordering::Relaxed) <= UNREAD_MAX {

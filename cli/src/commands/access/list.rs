@@ -86,7 +86,7 @@ fn show(rows: &[GuestRow], json: bool) -> Result<(), Failure> {
     let mut table =
         vec![["NAME", "STATE", "MAY", "FOLDER", "AS", "UNTIL", "INVITED", "BY", "SESSIONS"].map(String::from)];
     for row in rows {
-        let Rights { read_only, squash, until, sessions, requests, .. } = rights_in(row)?;
+        let rights @ Rights { read_only, squash, until, sessions, requests, .. } = rights_in(row)?;
         let GuestRow { name, state, path, by, since, mounts, .. } = row.clone();
         let path = path.map(|path| String::from_utf8_lossy(&path).into_owned());
         let users = match squash {
@@ -98,6 +98,7 @@ fn show(rows: &[GuestRow], json: bool) -> Result<(), Failure> {
             let row = json!({
                 "name": name, "state": state, "read_only": read_only, "path": path, "as": users, "until": until,
                 "invited": since, "by": by, "sessions": mounts, "max_sessions": sessions, "max_requests": requests,
+                "max_bytes": rights.bytes(),
             });
             say!("{row}");
             continue;

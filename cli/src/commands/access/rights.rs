@@ -1,10 +1,11 @@
 //! The options that say what an invited machine may do.
 
 use crate::cluster::{Cluster, cannot};
+use crate::commands::mebibytes;
 use crate::failure::Failure;
 use baton_core::types::{Errno, Ino, Kind, Owner, Rights, Squash};
 use baton_fs_mount::tree::{Part, Tree, TreePath};
-use baton_proto::QUOTA_MAX;
+use baton_proto::{MEBIBYTES_MIN, QUOTA_MAX};
 use clap::Args;
 use jiff::{Span, ZonedDateTime};
 use std::ffi::{OsStr, OsString};
@@ -41,6 +42,9 @@ pub(super) struct RightsOptions {
     /// The most requests for file data under way at one node, each of 4 MiB at most [at first: 32]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(QUOTA_MAX)))]
     max_requests: Option<u32>,
+    /// The most memory that one node uses for the machine's file data and unread answers: 16M, 2G [at first: 256M]
+    #[arg(long, value_name = "SIZE", value_parser = quota_of_bytes)]
+    max_bytes: Option<u32>,
 }
 
 impl RightsOptions {
@@ -68,6 +72,7 @@ impl RightsOptions {
             until: until.or(rights.until).filter(|_| !self.forever),
             sessions: self.max_sessions.unwrap_or(rights.sessions),
             requests: self.max_requests.unwrap_or(rights.requests),
+            mebibytes: self.max_bytes.or(rights.mebibytes),
         })
     }
 }
@@ -85,6 +90,11 @@ fn folder(tree: &Tree, path: &TreePath) -> Result<Ino, Failure> {
             _ => Err(cannot("share", path)(Errno::ENOTDIR)),
         }
     })
+}
+
+fn quota_of_bytes(text: &str) -> Result<u32, String> {
+    let size = mebibytes(text).filter(|size| *size >= MEBIBYTES_MIN);
+    size.ok_or_else(|| format!("expected a size such as 512M or 2G, {MEBIBYTES_MIN}M at least"))
 }
 
 fn user(text: &str) -> Result<Owner, &'static str> {

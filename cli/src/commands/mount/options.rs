@@ -1,5 +1,6 @@
 //! The options after `-o`, and in the fourth field of fstab.
 
+use crate::commands::mebibytes;
 use crate::credentials::Told;
 use crate::failure::Failure;
 use baton_core::mount::{Caching, Durable, Patience};
@@ -55,8 +56,7 @@ pub(crate) fn parse_durable(text: &str) -> Result<Durable, &'static str> {
 
 /// Parses the size of the caches, such as `64M` or `2G`.
 fn cache_size(text: &str) -> Result<usize, Failure> {
-    let scaled = |units: [char; 2], unit: usize| text.strip_suffix(units)?.parse::<usize>().ok()?.checked_mul(unit);
-    let size = scaled(['M', 'm'], 1 << 20).or_else(|| scaled(['G', 'g'], 1 << 30)).filter(|size| *size >= 16 << 20);
+    let size = mebibytes(text).filter(|size| *size >= 16).map(|size| (size as usize) << 20);
     size.ok_or_else(|| Failure::Usage(format!("-o cache={text}: expected a size such as 512M or 2G, 16M at least")))
 }
 

@@ -4,7 +4,9 @@
 //! lately shown it in a layout, for which the machine has checked the rights. Any other part counts as missing. An
 //! honest mount then asks for the layout again, as it does when a slice has been replaced.
 
+use crate::service::outgoing::Budget;
 use crate::unpoisoned::unpoisoned;
+use baton_core::limits::SLICE_MAX;
 use baton_core::meta::{Answer, PieceSource};
 use baton_core::session::{Reply, ToMount};
 use baton_core::types::{Principal, Rights, SliceId};
@@ -28,16 +30,27 @@ pub(crate) struct Account {
     pub(super) connections: Arc<Semaphore>,
     pub(super) streams: Arc<Semaphore>,
     pub(super) requests: Arc<Semaphore>,
+    pub(crate) answers: Arc<Budget>,
     /// The parts that were shown last, and those before them.
     shown: Mutex<[BTreeSet<Part>; 2]>,
+}
+
+/// Returns the most requests under way. Each counts as a whole slice, because a put does not name its size beforehand.
+fn requests_of(rights: &Rights) -> u64 {
+    (rights.bytes() / 2 / SLICE_MAX as u64).min(rights.requests.into())
 }
 
 impl Account {
     pub(super) fn new(who: Principal, rights: Rights) -> Account {
         let for_sessions = |each| Arc::new(Semaphore::new(rights.sessions as usize * each + SPARE));
         let (connections, streams) = (for_sessions(CONNECTIONS_OF_SESSION), for_sessions(STREAMS_OF_SESSION));
-        let requests = Arc::new(Semaphore::new(rights.requests as usize));
-        Account { who, rights, connections, streams, requests, shown: Mutex::default() }
+        let (requests, answers) = (Arc::new(Semaphore::new(requests_of(&rights) as usize)), Budget::of(&rights));
+        Account { who, rights, connections, streams, requests, answers, shown: Mutex::default() }
+    }
+
+    /// Returns the name of the quota that bounds the requests under way.
+    pub(super) fn quota_of_requests(&self) -> &'static str {
+        if requests_of(&self.rights) < self.rights.requests.into() { "bytes" } else { "requests" }
     }
 
     /// Notes the parts of slices in a message that is about to be sent.

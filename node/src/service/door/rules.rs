@@ -24,7 +24,8 @@ pub(super) async fn let_in(caller: &Caller, path: &str) -> Result<Option<OwnedSe
 
 async fn permit(account: &Account, method: &str) -> Result<OwnedSemaphorePermit, Status> {
     let stream = || account.streams.clone().try_acquire_owned().map_err(|_| beyond("sessions"));
-    let request = async { account.requests.clone().acquire_owned().await.map_err(|_| beyond("requests")) };
+    let request =
+        async { account.requests.clone().acquire_owned().await.map_err(|_| beyond(account.quota_of_requests())) };
     let (reads_all, writes) = (account.rights.reads_all(), !account.rights.read_only);
     let needs = |has: bool, what: &str| {
         let why = || format!("this needs the right to {what}. An operator can give it: baton access set --help");
@@ -35,7 +36,7 @@ async fn permit(account: &Account, method: &str) -> Result<OwnedSemaphorePermit,
         "Slices/Get" | "Admin/Status" | "Access/Admit" => request.await,
         "Slices/Put" => {
             needs(writes, "write")?;
-            tokio::time::timeout(PUT_WAITS, request).await.map_err(|_| beyond("requests"))?
+            tokio::time::timeout(PUT_WAITS, request).await.map_err(|_| beyond(account.quota_of_requests()))?
         }
         "Changes/Watch" => needs(reads_all, "read the whole tree as any user").and_then(|()| stream()),
         // A node carries a job out as the user that the job names.
@@ -50,7 +51,8 @@ async fn permit(account: &Account, method: &str) -> Result<OwnedSemaphorePermit,
 
 /// Returns the refusal for a quota that is used up.
 pub(crate) fn beyond(quota: &str) -> Status {
+    let value = if quota == "bytes" { "SIZE" } else { "N" };
     Status::resource_exhausted(format!(
-        "too many {quota} at once. End some, or type on a node: baton access set NAME --max-{quota} N"
+        "too many {quota} at once. End some programs, or type on a node: baton access set NAME --max-{quota} {value}"
     ))
 }

@@ -425,7 +425,7 @@ fn principal() -> impl Strategy<Value = Principal> {
 pub(crate) fn access_order() -> impl Strategy<Value = AccessOrder> {
     let rights = any::<(bool, Option<i64>, u32, u32)>().prop_map(|(read_only, until, uid, gid)| {
         let squash = [Squash::None, Squash::Root, Squash::All(Owner { uid, gid })][uid as usize % 3];
-        Rights { read_only, until, squash, ..Rights::USUAL }
+        Rights { read_only, until, squash, mebibytes: Some(gid).filter(|gid| gid % 32 >= 16), ..Rights::USUAL }
     });
     (0..5, "[a-z]{1,20}", rights, any::<([u8; 32], [u8; 32], u64, u64)>()).prop_map(|(kind, name, rights, rest)| {
         let (ticket, key, request, revision) = rest;

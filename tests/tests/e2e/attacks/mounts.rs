@@ -1,10 +1,11 @@
 //! An admitted mount that goes for the slices and sessions of others, or for a node's resources.
 
-use super::hostile::{Hostile, RUNTIME, call, connect, ino, write};
+use super::hostile::{Hostile, RUNTIME, call, connect, ino, read, write};
 use super::site::{SOON, Site};
+use baton_core::meta::Query;
 use baton_core::meta::ops::{SliceRef, Write, WriteData};
 use baton_core::session::ToNode;
-use baton_core::types::{Errno, NodeId, SliceId};
+use baton_core::types::{Cred, Errno, NodeId, SliceId};
 use baton_proto::GetSlice;
 use baton_tests::harness::{RawBytes, eventually, operator, sh};
 use tonic::{Code, Request};
@@ -87,4 +88,34 @@ fn quotas_bound_sessions_connections_and_requests() {
     let frugal = site.mount("bob", "--max-requests 1");
     sh(frugal.dir(), "for i in 1 2 3 4; do dd if=/dev/zero of=f$i bs=1M count=2 & done; wait");
     assert_eq!(sh(frugal.dir(), "cat f? | wc -c").trim(), "8388608");
+}
+
+/// The answers would take 1.2 GB.
+#[test]
+fn short_questions_with_long_answers_take_no_more_memory_than_the_quota_of_bytes() {
+    let mut site = Site::start(1);
+    let eve = site.guest("eve", "--max-bytes 16M");
+    assert!(site.shell.sh("baton access ls --json").contains("\"max_bytes\":16777216"));
+    site.shell.sh("head -c 60000 /dev/urandom > short; baton put short /short");
+    let mount = site.cluster.mount();
+    let query = Query::from(read(ino(mount.path("short"))));
+    let (node, address) = (site.cluster.leader(), site.cluster.addresses());
+    let before = site.cluster.process(node).resident();
+    let deaf = Vec::from_iter((1..=10).map(|nonce| Hostile::open(&address, &eve, nonce)));
+    for id in 0..2_000 {
+        let ask = ToNode::Ask { id, cred: Cred::ROOT, query: query.clone(), keep: false };
+        deaf.iter().for_each(|stream| stream.tell(ask.clone()));
+    }
+    let mut most = 0;
+    for round in 0..100 {
+        sh(mount.dir(), &format!("echo {round} > others-go-on"));
+        most = most.max(site.cluster.process(node).resident());
+    }
+    let grown = most.saturating_sub(before) >> 20;
+    assert!(grown < 150, "the node has grown by {grown} MiB");
+    site.logged("guest eve", "--max-bytes");
+
+    let frugal = site.mount("bob", "--max-bytes 16M");
+    sh(frugal.dir(), "for i in 1 2 3 4; do dd if=/dev/zero of=f$i bs=1M count=2 & done; wait");
+    assert_eq!(sh(frugal.dir(), "cat f? short | wc -c").trim(), "8448608");
 }
