@@ -59,19 +59,30 @@ pub(super) fn another(known: &[String], next: &mut usize, left: Option<&str>) ->
 /// the mount's queries.
 ///
 /// A node that knows no leader is of no use, so the mount leaves such a node for one that knows a leader.
-pub(super) async fn find_better(channel: Channel, address: &str, known: &Known, me: &Credentials) -> String {
+///
+/// The distance of the present node is the shortest round trip that this connection has seen, starting with `here`.
+/// Later ones may wait for the mount's own work, and a busy mount that moved would lose all its copies.
+pub(super) async fn find_better(
+    channel: Channel,
+    mut here: Duration,
+    address: &str,
+    known: &Known,
+    me: &Credentials,
+) -> String {
     let mut led: Option<Option<u64>> = None;
     let mut looks = 0_u64;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         looks += 1;
+        let asked = Instant::now();
         let Some(status) = status_of(channel.clone()).await else { continue };
+        here = here.min(asked.elapsed());
         known.learn(&status);
         let better = if status.leader.is_none() {
             let others = known.all().into_iter().filter(|other| other != address);
             one_with_a_leader(others, status.node, me).await
         } else if looks.is_multiple_of(SELDOM) || led.is_some_and(|led| led != status.leader) {
-            better_than(&status, channel.clone(), address, me).await
+            better_than(&status, here, address, me).await
         } else {
             None
         };
@@ -106,8 +117,7 @@ async fn one_with_a_leader(addresses: impl Iterator<Item = String>, but: u64, me
     None
 }
 
-async fn better_than(status: &v1::StatusReply, channel: Channel, address: &str, me: &Credentials) -> Option<String> {
-    let here = way_to(channel).await?;
+async fn better_than(status: &v1::StatusReply, here: Duration, address: &str, me: &Credentials) -> Option<String> {
     let is_leader = |node: &v1::NodeStatus| Some(node.id) == status.leader;
     let others = status.nodes.iter().filter(|node| node.id != status.node && !node.address.is_empty());
     let at_leader = status.leader == Some(status.node);

@@ -184,7 +184,9 @@ impl Connector {
             .max_decoding_message_size(MESSAGE_MAX)
             .max_encoding_message_size(MESSAGE_MAX);
         // The node opens its side of the stream at once, before any message.
+        let began = Instant::now();
         let opened = tokio::time::timeout(OPEN_PATIENCE, mount.session(UnboundedReceiverStream::new(queued))).await;
+        let round_trip = began.elapsed();
         let opened = opened.map_err(|_| NotConnected::Unreachable("it does not answer".into()))?;
         let (headers, mut incoming, _) = opened.map_err(|status| self.not_let_in(&client, &status))?.into_parts();
         if let Some(standing) = Standing::found_in(&headers) {
@@ -198,7 +200,7 @@ impl Connector {
         // The search runs beside the stream, so that messages do not wait for a node that does not answer.
         let mut look = tokio::task::JoinSet::new();
         let (asked, here, known, me) = (channel.clone(), address.to_owned(), self.known.clone(), self.me.clone());
-        look.spawn(async move { find_better(asked, &here, &known, &me).await });
+        look.spawn(async move { find_better(asked, round_trip, &here, &known, &me).await });
         loop {
             tokio::select! {
                 message = incoming.message() => match message {

@@ -64,17 +64,26 @@ fn a_change_of_one_listed_file_costs_each_mount_one_recall() {
 }
 
 #[test]
-fn a_directory_larger_than_the_cache_comes_in_bulk() {
+fn a_directory_larger_than_the_cache_comes_in_bulk_and_from_one_node() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "many");
-    place.sh("mkdir many; cd many; seq 8000 | xargs touch; baton put . $T");
+    place.sh("mkdir many; cd many; seq 20000 | xargs touch; baton put . $T");
     let (leader, options) = (cluster.address(cluster.leader()), ["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
     let mount = eventually_ok(TRIES_FOR, || {
         let mount = Mount::start_with(&format!("{leader}:/many"), &options);
-        assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "8000\n");
+        assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "20000\n");
         let (asked, copies) = (metric(&mount, "asked_total"), metric(&mount, "copies"));
-        assert!(asked > 0 && copies < 3 * 8_000, "{}", mount.metrics());
-        if asked < 800 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
+        assert!(asked > 0 && copies < 3 * 20_000, "{}", mount.metrics());
+        if asked >= 2_000 {
+            return Err(format!("{asked} questions are too many"));
+        }
+        // The mount looks for a nearer node every three seconds, and its own listings delay its node's answers.
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(4) {
+            sh(mount.dir(), "ls -lU > /dev/null");
+        }
+        let stays = mount.metrics().lines().any(|line| line.contains("kind=\"welcome\"") && line.ends_with(" 1"));
+        if stays { Ok(mount) } else { Err("the mount has left its node".into()) }
     });
     place.sh("for name in 1 4000 8000; do baton append $T/$name text; done");
     assert_eq!(sh(mount.dir(), "find . -type f -size +0 | sort"), "./1\n./4000\n./8000\n");
