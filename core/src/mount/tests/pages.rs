@@ -16,7 +16,7 @@ fn with_a_page() -> Script {
 
 /// Facts about a file with all pages of these tests. The mount would answer a read beyond the end by itself.
 fn of_file() -> Vec<Fact> {
-    of_file_with(1 << 20)
+    of_file_with(2 << 20)
 }
 
 fn page(at: u64) -> Part {
