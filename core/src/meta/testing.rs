@@ -34,6 +34,19 @@ pub(crate) fn slice(number: u64, len: u32) -> SliceRef {
 }
 
 impl World {
+    /// Makes a root with so many files, which are named by their numbers. The usual checks would take minutes.
+    pub(crate) fn with_files(count: usize) -> World {
+        let mut world = World::new();
+        for name in (0..count).map(|number| name(&number.to_string())) {
+            let file = Mknod { dir: Ino::ROOT, name, kind: Kind::File, mode: 0o644, rdev: 0 };
+            let mut txn = world.txn();
+            file.run(&mut txn, &Cred::ROOT).expect("a new name");
+            let changes = txn.into_changes();
+            world.store.apply(changes);
+        }
+        world
+    }
+
     pub(super) const NOW: Stamp = Stamp { secs: 1000, nanos: 0 };
 
     /// Creates a file system with a root directory that everybody may write to.

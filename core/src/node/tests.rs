@@ -412,6 +412,8 @@ fn a_leader_whose_disk_lags_goes_on_with_the_others_disks() {
     assert_eq!(cluster.replies(), BTreeSet::from([1]), "the followers are a majority");
     assert!(cluster.reads(leader));
     assert_eq!(cluster.machine(leader).status().inodes, 2, "and it answers with what they have");
+    // The state store gets its changes once a second.
+    cluster.pass(1_000_000);
     assert_eq!(stored(&cluster), before, "but its state does not get ahead of its log");
     cluster.held_disks.clear();
     cluster.finish_disk(leader);

@@ -38,9 +38,7 @@ impl Reader {
 
     /// Makes a root with so many files, which are named by their numbers.
     fn with_files(count: usize) -> Reader {
-        let mut world = World::new();
-        (0..count).for_each(|number| _ = world.file(&number.to_string()));
-        Reader { store: world.store, ..Reader::new(&[]) }
+        Reader { store: World::with_files(count).store, ..Reader::new(&[]) }
     }
 
     /// Asks a question. If the program has to wait, the node answers everything that was sent so far.
@@ -146,7 +144,7 @@ fn a_program_that_reads_all_names_first_finds_their_attributes_here() {
         (after, is_over) = (entries.last().unwrap().cookie, end);
     }
     (0..6_000).for_each(|number| reader.look_up(number));
-    assert_eq!(reader.questions, 6 + 1, "the pages, and a lookup that brings the rights of the directory");
+    assert_eq!(reader.questions, 6, "one for each page");
 }
 
 #[test]

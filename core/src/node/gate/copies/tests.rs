@@ -121,8 +121,7 @@ fn the_copies_of_a_mount_that_is_gone_are_removed_in_steps() {
 
 /// Returns a state with so many files in its root, and the facts with which listings bring them.
 fn listed_files(files: usize) -> (Memory, Vec<Fact>) {
-    let mut world = World::new();
-    (0..files).for_each(|number| _ = world.file(&number.to_string()));
+    let world = World::with_files(files);
     let page = |after: usize| {
         let query = Query::from(ReadDir { ino: Ino::ROOT, after: Cookie(after as u64), max: 1_000, attrs: true });
         let recording = Recording::new(&world.store);
