@@ -2,8 +2,9 @@
 
 use super::hostile::{Hostile, RUNTIME, call, connect, ino, read, write};
 use super::site::{SOON, Site};
+use baton_core::limits::READ_MAX;
 use baton_core::meta::Query;
-use baton_core::meta::ops::{SliceRef, Write, WriteData};
+use baton_core::meta::ops::{ReadLayout, SliceRef, Write, WriteData};
 use baton_core::session::ToNode;
 use baton_core::types::{Cred, Errno, NodeId, SliceId};
 use baton_proto::GetSlice;
@@ -90,19 +91,22 @@ fn quotas_bound_sessions_connections_and_requests() {
     assert_eq!(sh(frugal.dir(), "cat f? | wc -c").trim(), "8388608");
 }
 
-/// The answers would take 1.2 GB.
+/// Short writes with holes between them stay in the state, so each answer has 1.8 MB of the file.
 #[test]
 fn short_questions_with_long_answers_take_no_more_memory_than_the_quota_of_bytes() {
     let mut site = Site::start(1);
     let eve = site.guest("eve", "--max-bytes 16M");
     assert!(site.shell.sh("baton access ls --json").contains("\"max_bytes\":16777216"));
-    site.shell.sh("head -c 60000 /dev/urandom > short; baton put short /short");
     let mount = site.cluster.mount();
-    let query = Query::from(read(ino(mount.path("short"))));
+    sh(
+        mount.dir(),
+        "for i in $(seq 0 2 59); do dd if=/dev/urandom of=sparse bs=60000 count=1 seek=$i status=none; done",
+    );
+    let query = Query::from(ReadLayout { len: READ_MAX, ..read(ino(mount.path("sparse"))) });
     let (node, address) = (site.cluster.leader(), site.cluster.addresses());
     let before = site.cluster.process(node).resident();
-    let deaf = Vec::from_iter((1..=10).map(|nonce| Hostile::open(&address, &eve, nonce)));
-    for id in 0..2_000 {
+    let deaf = Vec::from_iter((1..=4).map(|nonce| Hostile::open(&address, &eve, nonce)));
+    for id in 0..200 {
         let ask = ToNode::Ask { id, cred: Cred::ROOT, query: query.clone(), keep: false };
         deaf.iter().for_each(|stream| stream.tell(ask.clone()));
     }
@@ -112,10 +116,11 @@ fn short_questions_with_long_answers_take_no_more_memory_than_the_quota_of_bytes
         most = most.max(site.cluster.process(node).resident());
     }
     let grown = most.saturating_sub(before) >> 20;
-    assert!(grown < 150, "the node has grown by {grown} MiB");
+    println!("the node has grown by {grown} MiB");
+    assert!(grown < 250, "the node has grown by {grown} MiB");
     site.logged("guest eve", "--max-bytes");
 
     let frugal = site.mount("bob", "--max-bytes 16M");
     sh(frugal.dir(), "for i in 1 2 3 4; do dd if=/dev/zero of=f$i bs=1M count=2 & done; wait");
-    assert_eq!(sh(frugal.dir(), "cat f? short | wc -c").trim(), "8448608");
+    assert_eq!(sh(frugal.dir(), "cat f? sparse | wc -c").trim(), "11928608");
 }

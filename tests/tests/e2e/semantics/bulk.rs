@@ -1,7 +1,7 @@
 //! Programs that look at many files ask few questions, and see nothing old.
 
 use super::caches::sum_without;
-use baton_tests::harness::{Cluster, Delay, Mount, Place, eventually_ok, number_from_env, sh};
+use baton_tests::harness::{Cluster, Delay, Mount, Narrow, Place, eventually_ok, number_from_env, sh};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
@@ -64,7 +64,7 @@ fn a_change_of_one_listed_file_costs_each_mount_one_recall() {
 }
 
 #[test]
-fn a_directory_larger_than_the_cache_comes_in_bulk_and_from_one_node() {
+fn a_directory_larger_than_the_cache_comes_in_bulk() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "many");
     place.sh("mkdir many; cd many; seq 20000 | xargs touch; baton put . $T");
@@ -74,19 +74,25 @@ fn a_directory_larger_than_the_cache_comes_in_bulk_and_from_one_node() {
         assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "20000\n");
         let (asked, copies) = (metric(&mount, "asked_total"), metric(&mount, "copies"));
         assert!(asked > 0 && copies < 3 * 20_000, "{}", mount.metrics());
-        if asked >= 2_000 {
-            return Err(format!("{asked} questions are too many"));
-        }
-        // The mount looks for a nearer node every three seconds, and its own listings delay its node's answers.
-        let began = Instant::now();
-        while began.elapsed() < Duration::from_secs(4) {
-            sh(mount.dir(), "ls -lU > /dev/null");
-        }
-        let stays = mount.metrics().lines().any(|line| line.contains("kind=\"welcome\"") && line.ends_with(" 1"));
-        if stays { Ok(mount) } else { Err("the mount has left its node".into()) }
+        if asked < 2_000 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
     });
     place.sh("for name in 1 4000 8000; do baton append $T/$name text; done");
     assert_eq!(sh(mount.dir(), "find . -type f -size +0 | sort"), "./1\n./4000\n./8000\n");
+}
+
+/// Short files share their stream with the questions by which a mount looks for a nearer node, every three seconds.
+#[test]
+fn a_mount_does_not_leave_its_node_because_of_its_own_traffic() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "busy");
+    place.sh("mkdir made; cd made; head -c 7200000 /dev/urandom | split -b 60000; baton put . $T");
+    eventually_ok(TRIES_FOR, || {
+        let link = Narrow::to(cluster.address(cluster.leader()), 1_000_000).address();
+        let mount = Mount::start_with(&link, &["--metrics", "127.0.0.1:0"]);
+        assert_eq!(sh(mount.dir(), "echo busy/* | xargs -P 8 -n 15 cat | wc -c"), "7200000\n");
+        let stayed = mount.metrics().lines().any(|line| line.ends_with("kind=\"welcome\"} 1"));
+        stayed.then_some(()).ok_or("the mount stays at its node")
+    });
 }
 
 #[test]
