@@ -58,7 +58,7 @@ pub(super) fn answer(cache: &Cache, own: &Records, cred: &Cred, query: &Query) -
         Ok(Answer::Attr(found))
             if matches!(query, Query::Lookup(_))
                 && !own.holds(found.ino)
-                && cache.times(&Object::Rights(found.ino)).is_none() =>
+                && !cache.holds(&Object::Rights(found.ino)) =>
         {
             None
         }

@@ -46,6 +46,17 @@ impl Cache {
         self.held.get(object).map(|held| &held.times).or_else(|| self.listed.times(object))
     }
 
+    /// Whether the mount gave itself the copy of this object.
+    pub(crate) fn is_own(&self, object: &Object) -> bool {
+        self.held.get(object).is_some_and(|held| held.is_own)
+    }
+
+    /// Whether there are copies of this name, and of the rights and the whole of its file.
+    pub(crate) fn holds_all_of(&self, name: &Object, file: Ino) -> bool {
+        let ordinary = || [name, &Object::Whole(file), &Object::Rights(file)].into_iter().all(|one| self.holds(one));
+        self.is_listed(name, file) || ordinary()
+    }
+
     /// Whether one record stands for this name, and for the rights and the whole of this file.
     pub(crate) fn is_listed(&self, name: &Object, file: Ino) -> bool {
         self.listed.has(name, file)

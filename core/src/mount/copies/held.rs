@@ -81,7 +81,12 @@ impl Held {
     /// oldest parts of a listing go.
     pub(super) fn keep(&mut self, record: Record, room: usize) {
         if let Record::Value(key, value) = record {
-            self.keep_value(key, value);
+            self.values.retain(|(old, _)| *old != key);
+            // Beyond the bound, questions about ever new attributes of one object go to the node.
+            if self.values.len() < VALUES_MAX {
+                self.values.reserve_exact(1);
+                self.values.push((key, value));
+            }
         } else if let Some(page) = Page::of(record) {
             self.pages.retain(|old| !page.replaces(old));
             self.pages.push(page);
@@ -90,16 +95,6 @@ impl Held {
             self.values.iter().map(|(_, value)| weight(value)).chain(self.pages.iter().map(Page::weight)).sum();
         while self.bytes > room && self.pages.len() > 1 {
             self.bytes -= self.pages.remove(0).weight();
-        }
-    }
-
-    pub(super) fn keep_value(&mut self, key: Key, value: Option<Value>) {
-        self.values.retain(|(old, _)| *old != key);
-        // Beyond the bound, questions about ever new attributes of one object go to the node.
-        if self.values.len() < VALUES_MAX {
-            self.bytes += weight(&value);
-            self.values.reserve_exact(1);
-            self.values.push((key, value));
         }
     }
 

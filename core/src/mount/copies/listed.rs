@@ -10,7 +10,7 @@
 
 use super::held::{Held, Times};
 use super::page::NAME_BYTES;
-use crate::meta::{Entry, Inode, Key, Value};
+use crate::meta::{Entry, Inode, Key, Record, Value};
 use crate::types::{Ino, Name, Object};
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Range;
@@ -117,9 +117,9 @@ impl Listed {
         let entry = self.names.remove(&file.place).map(Value::Entry);
         let [name, rights, whole] = file.objects(ino);
         let [mut of_name, mut of_rights, mut of_whole] = [file.name, file.name, file.whole].map(Held::with);
-        of_name.keep_value(Key::Entry(file.place.0, file.place.1), entry);
+        of_name.keep(Record::Value(Key::Entry(file.place.0, file.place.1), entry), usize::MAX);
         of_rights.names.extend((file.name.until > 0).then(|| name.clone()));
-        of_whole.keep_value(Key::Inode(ino), Some(Value::Inode(file.inode)));
+        of_whole.keep(Record::Value(Key::Inode(ino), Some(Value::Inode(file.inode))), usize::MAX);
         Some([(name, of_name), (rights, of_rights), (whole, of_whole)])
     }
 

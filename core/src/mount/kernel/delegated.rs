@@ -53,8 +53,8 @@ impl Kernel {
         let mut free = Vec::new();
         for object in inos.iter().flat_map(|ino| mount.copies.cache.objects_of(*ino)).collect::<Vec<_>>() {
             // A name may have gone with the rights of its object.
-            let Some(is_own) = mount.copies.cache.get_mut(&object).map(|held| held.is_own) else { continue };
-            if !self.take(&object, 0, mount) && !is_own {
+            let (is_held, is_own) = (mount.copies.cache.holds(&object), mount.copies.cache.is_own(&object));
+            if is_held && !self.take(&object, 0, mount) && !is_own {
                 free.push(object);
             }
         }

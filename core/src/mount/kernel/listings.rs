@@ -47,13 +47,7 @@ impl Listings {
         }
         let files = entries.iter().filter(|entry| entry.kind != Kind::Directory);
         let files: Vec<_> = files.map(|entry| (Object::Entry(dir, entry.name.clone()), entry.ino)).collect();
-        let is_covered = |(name, ino): &(Object, Ino)| {
-            copies.cache.is_listed(name, *ino)
-                || [name, &Object::Whole(*ino), &Object::Rights(*ino)]
-                    .into_iter()
-                    .all(|object| copies.cache.holds(object))
-        };
-        if !files.iter().all(is_covered) {
+        if !files.iter().all(|(name, ino)| copies.cache.holds_all_of(name, *ino)) {
             return 0;
         }
         let keep = |(name, ino): &(Object, Ino)| {

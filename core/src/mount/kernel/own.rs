@@ -94,7 +94,7 @@ impl Kernel {
                 leaving.until = leaving.until.max(until);
             } else if mount.copies.cache.holds(name) || until > mount.now {
                 let mut held = Held::known_until(until, mount.now);
-                held.is_own = mount.copies.cache.get_mut(name).is_some_and(|before| before.is_own);
+                held.is_own = mount.copies.cache.is_own(name);
                 mount.copies.cache.insert(name.clone(), held);
             }
         }
