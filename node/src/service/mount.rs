@@ -1,4 +1,4 @@
-use super::door::{Caller, Role, beyond};
+use super::door::{Caller, Quota, Role};
 use super::outgoing::{Budget, Outgoing, Sent, outgoing};
 use crate::handle::NodeHandle;
 use baton_core::session::{ToMount, ToNode};
@@ -44,7 +44,7 @@ async fn listen(
             account.show(&message);
         }
         if !sink.tell(message) && matches!(to.role, Role::Limited(_)) {
-            logged.call_once(|| _ = to.refuse("Mount/Session", beyond("bytes")));
+            logged.call_once(|| _ = to.refuse("Mount/Session", Quota::Bytes.refusal()));
         }
     });
     let mut is_first = true;
@@ -64,7 +64,7 @@ async fn listen(
         match ToNode::try_from(message) {
             // The state enforces the quota. This refusal only says why there will be no session.
             Ok(ToNode::Hello { session: None, .. }) if is_first && !node.reader().access().may_open_session(who) => {
-                return outgoing.fail(caller.refuse("Mount/Session", beyond("sessions")));
+                return outgoing.fail(caller.refuse("Mount/Session", Quota::Sessions.refusal()));
             }
             // Most queries of operators are answered here, without the machine.
             Ok(ToNode::Ask { id, cred, query, keep: false }) if who == Principal::Operator => {

@@ -4,6 +4,7 @@
 //! lately shown it in a layout, for which the machine has checked the rights. Any other part counts as missing. An
 //! honest mount then asks for the layout again, as it does when a slice has been replaced.
 
+use super::quota::Quota;
 use crate::service::outgoing::Budget;
 use crate::unpoisoned::unpoisoned;
 use baton_core::limits::SLICE_MAX;
@@ -48,9 +49,9 @@ impl Account {
         Account { who, rights, connections, streams, requests, answers, shown: Mutex::default() }
     }
 
-    /// Returns the name of the quota that bounds the requests under way.
-    pub(super) fn quota_of_requests(&self) -> &'static str {
-        if requests_of(&self.rights) < self.rights.requests.into() { "bytes" } else { "requests" }
+    /// Returns the quota that bounds the requests under way.
+    pub(super) fn quota_of_requests(&self) -> Quota {
+        if requests_of(&self.rights) < self.rights.requests.into() { Quota::Bytes } else { Quota::Requests }
     }
 
     /// Notes the parts of slices in a message that is about to be sent.

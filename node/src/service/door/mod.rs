@@ -14,11 +14,12 @@
 mod account;
 mod caller;
 mod porter;
+mod quota;
 mod rules;
 
 pub(super) use caller::{Caller, Role};
 pub(super) use porter::Porter;
-pub(super) use rules::beyond;
+pub(super) use quota::Quota;
 
 use http_body_util::BodyExt;
 use std::convert::Infallible;

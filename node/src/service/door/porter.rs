@@ -2,7 +2,7 @@
 
 use super::account::Account;
 use super::caller::{Caller, Role};
-use super::rules::beyond;
+use super::quota::Quota;
 use crate::audit;
 use crate::handle::NodeHandle;
 use baton_core::types::{AccessList, Principal, PublicKey, Rights};
@@ -61,7 +61,7 @@ impl Porter {
                 if let Some(end) = self.stay_of_guest(&account) {
                     return Some(Accepted::new(arrival, caller(Role::Limited(account)), end));
                 }
-                beyond("sessions")
+                Quota::Sessions.refusal()
             }
             Err(refusal) => refusal,
         };

@@ -2,6 +2,7 @@
 
 use super::account::Account;
 use super::caller::{Caller, Role};
+use super::quota::Quota;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
@@ -23,9 +24,9 @@ pub(super) async fn let_in(caller: &Caller, path: &str) -> Result<Option<OwnedSe
 }
 
 async fn permit(account: &Account, method: &str) -> Result<OwnedSemaphorePermit, Status> {
-    let stream = || account.streams.clone().try_acquire_owned().map_err(|_| beyond("sessions"));
+    let stream = || account.streams.clone().try_acquire_owned().map_err(|_| Quota::Sessions.refusal());
     let request =
-        async { account.requests.clone().acquire_owned().await.map_err(|_| beyond(account.quota_of_requests())) };
+        async { account.requests.clone().acquire_owned().await.map_err(|_| account.quota_of_requests().refusal()) };
     let (reads_all, writes) = (account.rights.reads_all(), !account.rights.read_only);
     let needs = |has: bool, what: &str| {
         let why = || format!("this needs the right to {what}. An operator can give it: baton access set --help");
@@ -36,7 +37,7 @@ async fn permit(account: &Account, method: &str) -> Result<OwnedSemaphorePermit,
         "Slices/Get" | "Admin/Status" | "Access/Admit" => request.await,
         "Slices/Put" => {
             needs(writes, "write")?;
-            tokio::time::timeout(PUT_WAITS, request).await.map_err(|_| beyond(account.quota_of_requests()))?
+            tokio::time::timeout(PUT_WAITS, request).await.map_err(|_| account.quota_of_requests().refusal())?
         }
         "Changes/Watch" => needs(reads_all, "read the whole tree as any user").and_then(|()| stream()),
         // A node carries a job out as the user that the job names.
@@ -47,12 +48,4 @@ async fn permit(account: &Account, method: &str) -> Result<OwnedSemaphorePermit,
             "only an operator may do this. Run it as root on a node, or add --secret FILE",
         )),
     }
-}
-
-/// Returns the refusal for a quota that is used up.
-pub(crate) fn beyond(quota: &str) -> Status {
-    let value = if quota == "bytes" { "SIZE" } else { "N" };
-    Status::resource_exhausted(format!(
-        "too many {quota} at once. End some programs, or type on a node: baton access set NAME --max-{quota} {value}"
-    ))
 }

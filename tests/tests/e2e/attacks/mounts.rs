@@ -117,7 +117,7 @@ fn short_questions_with_long_answers_take_no_more_memory_than_the_quota_of_bytes
     }
     let grown = most.saturating_sub(before) >> 20;
     println!("the node has grown by {grown} MiB");
-    assert!(grown < 250, "the node has grown by {grown} MiB");
+    assert!(grown < 100, "the node has grown by {grown} MiB");
     site.logged("guest eve", "--max-bytes");
 
     let frugal = site.mount("bob", "--max-bytes 16M");
