@@ -2,6 +2,7 @@
 
 use crate::planted::Planted;
 use crate::rng::mix;
+use baton_core::protocol::{DELEGATES, DELEGATES_LOCKS, LIMITS_BYTES};
 
 /// The size of a disk that never gets full by itself.
 pub(crate) const ROOMY: u64 = 1 << 40;
@@ -38,13 +39,17 @@ pub struct Plan {
     pub ahead: bool,
     /// If they do, one act in this many leaves the home directory of its mount.
     pub roams: u64,
+    /// Programs lock the home directory of the first mount, which can be delegated, in place of the root.
+    pub locks_at_home: bool,
+    /// The version of the nodes' first build, if it has to be a later one.
+    pub oldest_build: u32,
     pub planted: Option<Planted>,
     pub trace: bool,
 }
 
 impl Plan {
     pub fn new(seed: u64, size: Size) -> Plan {
-        let draw = |salt: u64, n: u64| mix(seed.wrapping_mul(31).wrapping_add(salt)) % n;
+        let draw = |salt, n| draw(seed, salt, n);
         let small = size == Size::Small;
         Plan {
             seed,
@@ -62,6 +67,8 @@ impl Plan {
             guests: false,
             ahead: false,
             roams: [5, 25, 100][draw(11, 3) as usize],
+            locks_at_home: false,
+            oldest_build: 0,
             planted: None,
             trace: false,
         }
@@ -69,6 +76,13 @@ impl Plan {
 
     /// Returns this plan with mounts that work ahead.
     pub fn working_ahead(self) -> Plan {
-        Plan { ahead: true, think_us: 10_000 + self.think_us / 4, disk: ROOMY, ..self }
+        let oldest_build = [DELEGATES, LIMITS_BYTES, DELEGATES_LOCKS, DELEGATES_LOCKS][draw(self.seed, 12, 4) as usize];
+        let (think_us, locks_at_home) = (10_000 + self.think_us / 4, draw(self.seed, 13, 2) == 0);
+        Plan { ahead: true, think_us, disk: ROOMY, locks_at_home, oldest_build, ..self }
     }
+}
+
+/// Returns a number below `n` that depends on the seed, and differs for each salt.
+fn draw(seed: u64, salt: u64, n: u64) -> u64 {
+    mix(seed.wrapping_mul(31).wrapping_add(salt)) % n
 }

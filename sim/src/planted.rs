@@ -87,6 +87,8 @@ pub enum Planted {
     NumbersUsedTwice,
     /// A change of a name gets into the log before an earlier write.
     NameOvertakesBytes,
+    /// The locks that a mount has granted by itself never reach the log.
+    LocksStayAtMount,
 }
 
 impl Planted {
@@ -126,7 +128,7 @@ impl Planted {
     ];
 
     /// The mistakes that need a plan with mounts that work ahead.
-    pub const AHEAD: [Planted; 9] = [
+    pub const AHEAD: [Planted; 10] = [
         Planted::ReturnOvertakes,
         Planted::ReaderIgnoresHolder,
         Planted::LeaderForgetsHolders,
@@ -136,6 +138,7 @@ impl Planted {
         Planted::FencedKeepsRecords,
         Planted::NumbersUsedTwice,
         Planted::NameOvertakesBytes,
+        Planted::LocksStayAtMount,
     ];
 
     pub fn name(self) -> &'static str {
@@ -181,6 +184,7 @@ impl Planted {
             Planted::FencedKeepsRecords => "fenced-keeps-records",
             Planted::NumbersUsedTwice => "numbers-used-twice",
             Planted::NameOvertakesBytes => "name-overtakes-bytes",
+            Planted::LocksStayAtMount => "locks-stay-at-mount",
         }
     }
 

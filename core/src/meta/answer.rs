@@ -66,6 +66,8 @@ pub struct Terms {
     pub date: Stamp,
     /// Whether rules say where files lie. A node must then know a file before it places the file's slices.
     pub has_rules: bool,
+    /// Whether delegations cover locks.
+    pub has_locks: bool,
 }
 
 /// An entry of a listing. The caller adds `.` and `..` itself.

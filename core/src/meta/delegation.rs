@@ -14,6 +14,8 @@
 //!
 //! Invariants:
 //! * only `Replay` and `Forward` of its holder change what programs see of a delegated object;
+//! * only its holder takes new locks on it, and nobody breaks any. Others may release theirs, and their requests may
+//!   still be granted. The mount decides about locks only if there were none of others when it got the object;
 //! * no command waits for a return. It is answered [`Answer::Delegated`](super::Answer), so that two mounts never wait
 //!   for each other's journals.
 
@@ -24,7 +26,7 @@ use crate::types::{Errno, Ino, Numbers, SessionId};
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Changes of the records that a holder keeps. An inode comes before its names.
+/// Changes of the records that a holder keeps. An inode comes before its names and its locks.
 pub type Records = Vec<(Key, Option<Value>)>;
 
 pub(super) fn encode(records: &Records) -> Run<Bytes> {
@@ -35,7 +37,7 @@ pub fn decode(records: &[u8]) -> Option<Records> {
     postcard::from_bytes(records).ok()
 }
 
-/// Returns the object with which a holder keeps this record. A holder keeps only inodes and names.
+/// Returns the object with which a holder keeps this record. A holder keeps inodes and names up to date.
 pub fn kept_with(key: &Key) -> Option<Ino> {
     match key {
         Key::Inode(ino) | Key::Entry(ino, _) => Some(*ino),
@@ -51,6 +53,11 @@ impl<S: Store + ?Sized> Txn<'_, S> {
     /// Whether the object is delegated to the command's session.
     pub(super) fn holds(&self, ino: Ino) -> bool {
         self.held().is_some_and(|held| held.contains(ino))
+    }
+
+    /// Whether the object's locks are delegated to anybody but the sender of the command.
+    pub(super) fn are_locks_elsewhere(&self, ino: Ino) -> bool {
+        self.delegates_locks && self.holder(ino).is_some() && !self.holds(ino)
     }
 
     fn held(&self) -> Option<&Numbers> {

@@ -80,6 +80,14 @@ impl Op {
         }
     }
 
+    /// Returns the object on which the operation takes or releases a lock.
+    pub fn changes_locks_of(&self) -> Option<Ino> {
+        match self {
+            Op::Lock(Lock { ino, .. }) | Op::Unlock(Unlock { ino, .. }) => Some(*ino),
+            _ => None,
+        }
+    }
+
     /// Returns the approximate cost of applying the operation, in bytes: the data that it carries or copies. An
     /// operation that may free very many extents counts as much as the largest inline write.
     pub fn weight(&self) -> usize {

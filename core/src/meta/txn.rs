@@ -27,6 +27,8 @@ pub struct Txn<'s, S: Store + ?Sized> {
     pub(super) inline_max: usize,
     /// The values of all [`Key::Delegated`], which a node keeps in memory.
     pub delegations: Option<&'s Delegations>,
+    /// Whether a delegation covers the locks of its object in the version in force.
+    pub delegates_locks: bool,
 }
 
 impl<'s, S: Store + ?Sized> Txn<'s, S> {
@@ -42,6 +44,7 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
             reserved: None,
             inline_max: INLINE_WRITE_MAX,
             delegations: None,
+            delegates_locks: false,
         }
     }
 

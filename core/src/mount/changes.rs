@@ -26,6 +26,9 @@ impl MountMachine {
         if self.delegations.are_off() {
             return if has_command { self.journal.push(id, cred, op) } else { self.put(id) };
         }
+        if let Some(ino) = op.changes_locks_of() {
+            return self.change_locks(id, cred, op, ino);
+        }
         if self.delegations.reports_loss(&op, &self.copies) {
             return self.finish(id, Err(Errno::EIO));
         }
@@ -36,7 +39,7 @@ impl MountMachine {
         if !self.may_change(&op, &used) {
             return self.park(id);
         }
-        match self.delegations.predict(&cred, &op, now) {
+        match self.delegations.predict((self.session.id(), &cred), &op, now) {
             Outcome::Change(_) if self.journal.is_full() => self.park(id),
             Outcome::Change(change) => self.change_ahead(id, cred, change, used),
             Outcome::Fails(errno) => self.finish(id, Err(errno)),
@@ -52,6 +55,25 @@ impl MountMachine {
         }
         self.copies.lease.will_be_used(now);
         self.renew_lease();
+    }
+
+    /// Takes or releases a lock. Such a call is never parked, because the release of a closed file's locks has to stay
+    /// ahead of the program's next call.
+    fn change_locks(&mut self, id: CallId, cred: Cred, op: Op, ino: Ino) {
+        match self.delegations.predict((self.session.id(), &cred), &op, self.now) {
+            Outcome::Change(Change { answer, replay, records }) if !self.journal.is_full() => {
+                if !records.is_empty() {
+                    self.delegations.records.keep(records, self.now);
+                    // Reads need not wait for this entry, and no data is lost with it.
+                    self.journal.record(cred, replay, std::iter::empty());
+                }
+                self.go_on(id, |running| running.changed(answer));
+            }
+            _ => {
+                self.delegations.records.forget_locks(ino);
+                self.journal.push(id, cred, op);
+            }
+        }
     }
 
     fn put(&mut self, id: CallId) {
@@ -86,6 +108,7 @@ impl MountMachine {
         used.extend(replay.made);
         self.delegations.use_number(replay.made);
         self.delegations.records.keep(records, self.now);
+        self.delegations.has_made(replay.made, self.now);
         self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay.op, &used, mount));
         replay.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));
         self.journal.record(cred, replay, used.into_iter());

@@ -1,9 +1,11 @@
-//! The records of the objects that are delegated to this mount: their inodes, and all names of the directories.
+//! The records of the objects that are delegated to this mount: their inodes, their locks, and all names of the
+//! directories.
 //!
 //! These records are the truth, and the nodes' state follows them. The mount keeps neither the bytes of files nor
 //! extended attributes: it reads them from a node, when the journal has brought them there.
 
 use crate::limits::{DELEGATED_MAX, DELEGATED_NAMES_MAX};
+use crate::meta::locks::FileLocks;
 use crate::meta::{Entry, Fault, Inode, Key, Store, Value};
 use crate::types::{Cookie, Ino, Kind, Name};
 use std::cmp::Reverse;
@@ -15,6 +17,8 @@ pub(super) struct Records {
     names: usize,
     /// The objects whose records a command under way may bring or change.
     pub(super) pinned: BTreeSet<Ino>,
+    /// The pinned objects with a later command about locks. The locks that come with the reply are out of date.
+    overtaken: BTreeSet<Ino>,
     /// Whether no record may be used for now.
     pub(super) are_closed: bool,
 }
@@ -22,6 +26,8 @@ pub(super) struct Records {
 pub(super) struct Delegated {
     pub(super) inode: Inode,
     pub(super) used: u64,
+    /// The locks, while the mount decides about them: they are all its own, and no request waits.
+    locks: Option<FileLocks>,
     entries: BTreeMap<Name, Entry>,
     listing: BTreeMap<Reverse<Cookie>, Name>,
 }
@@ -71,13 +77,15 @@ impl Records {
         self.objects.entry(ino).and_modify(|object| object.used = now);
     }
 
-    /// Keeps the changes of inodes and names. An inode comes before its names.
+    /// Keeps the changes of inodes, names and locks. An inode comes first.
     pub(super) fn keep(&mut self, changes: impl IntoIterator<Item = (Key, Option<Value>)>, now: u64) {
         for change in changes {
             match change {
                 (Key::Inode(ino), Some(Value::Inode(inode))) => self.keep_inode(ino, inode, now),
                 (Key::Entry(dir, name), Some(Value::Entry(entry))) => self.keep_name(dir, name, Some(entry)),
                 (Key::Entry(dir, name), None) => self.keep_name(dir, name, None),
+                (Key::Locks(ino), Some(Value::Locks(locks))) => self.keep_locks(ino, locks, now),
+                (Key::Locks(ino), None) => self.keep_locks(ino, FileLocks::default(), now),
                 _ => {}
             }
         }
@@ -88,7 +96,7 @@ impl Records {
             (object.inode, object.used) = (inode, used);
         } else {
             let (entries, listing) = Default::default();
-            self.objects.insert(ino, Box::new(Delegated { inode, used, entries, listing }));
+            self.objects.insert(ino, Box::new(Delegated { inode, used, locks: None, entries, listing }));
         }
     }
 
@@ -103,6 +111,23 @@ impl Records {
             dir.entries.insert(name, entry);
             self.names += 1;
         }
+    }
+
+    pub(super) fn keep_locks(&mut self, ino: Ino, locks: FileLocks, used: u64) {
+        if let Some(object) = self.objects.get_mut(&ino).filter(|_| !self.overtaken.contains(&ino)) {
+            (object.locks, object.used) = (Some(locks), used);
+        }
+    }
+
+    /// Notes that a command changes the locks of an object. The nodes decide about them until the next delegation.
+    pub(super) fn forget_locks(&mut self, ino: Ino) {
+        self.objects.entry(ino).and_modify(|object| object.locks = None);
+        self.overtaken.extend(self.pinned.get(&ino));
+    }
+
+    pub(super) fn unpin(&mut self, ino: Ino) {
+        self.pinned.remove(&ino);
+        self.overtaken.remove(&ino);
     }
 
     pub(super) fn remove(&mut self, ino: Ino) -> Option<Kind> {
@@ -121,6 +146,7 @@ impl Store for Records {
         let known = match key {
             Key::Inode(ino) => self.usable(*ino).map(|object| Some(Value::Inode(object.inode.clone()))),
             Key::Entry(dir, name) => self.usable(*dir).map(|dir| dir.entries.get(name).copied().map(Value::Entry)),
+            Key::Locks(ino) => self.usable(*ino).and_then(|object| object.locks.clone()).map(Value::Locks).map(Some),
             Key::Xattr(ino, _) => self.usable(*ino).filter(|object| object.inode.xattr_names == 0).map(|_| None),
             _ => None,
         };

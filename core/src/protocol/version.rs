@@ -75,6 +75,9 @@ pub const DELEGATES: u32 = 16;
 /// The first version in which a row of the access list can have its own quota of bytes.
 pub const LIMITS_BYTES: u32 = 17;
 
+/// The first version in which a delegation covers the locks of its object.
+pub const DELEGATES_LOCKS: u32 = 18;
+
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.
 pub(crate) const UNNAMED: u32 = 9;

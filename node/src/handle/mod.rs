@@ -28,6 +28,8 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The time limit for an order. A leader that cannot commit steps down much earlier.
 const ORDER_WITHIN: Duration = Duration::from_secs(10);
+/// The pause before an order about a delegated object is repeated. The first order has recalled the delegation.
+const RETURN_WITHIN: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub struct NodeHandle {
@@ -156,16 +158,20 @@ impl NodeHandle {
     /// Breaks all locks on an object, or only those of one session. Returns the broken locks once the order is
     /// committed.
     pub async fn break_locks(&self, ino: Ino, session: Option<SessionId>) -> Result<Vec<FileLock>, NotBroken> {
-        let request = drawn();
-        let (tell, told) = oneshot::channel();
-        self.tell(Event::BreakLocks { order: BreakLocks { ino, session, request }, tell });
-        let reply = tokio::time::timeout(ORDER_WITHIN, told).await;
-        match reply.map_err(|_| NotBroken::TooLong)?.map_err(|_| NotBroken::Stopped)?? {
-            Reply::Done(Answer::Broken(locks)) => Ok(locks),
-            Reply::Failed(Errno::ESTALE) => Err(NotBroken::NoSuchObject),
-            Reply::Failed(errno) => Err(NotBroken::Refused(errno)),
-            Reply::Done(_) | Reply::NeedGroups => Err(NotBroken::Refused(Errno::EIO)),
+        let deadline = tokio::time::Instant::now() + ORDER_WITHIN;
+        while tokio::time::Instant::now() < deadline {
+            let (tell, told) = oneshot::channel();
+            self.tell(Event::BreakLocks { order: BreakLocks { ino, session, request: drawn() }, tell });
+            let reply = tokio::time::timeout_at(deadline, told).await;
+            match reply.map_err(|_| NotBroken::TooLong)?.map_err(|_| NotBroken::Stopped)?? {
+                Reply::Done(Answer::Broken(locks)) => return Ok(locks),
+                Reply::Done(Answer::Delegated(_)) => tokio::time::sleep(RETURN_WITHIN).await,
+                Reply::Failed(Errno::ESTALE) => return Err(NotBroken::NoSuchObject),
+                Reply::Failed(errno) => return Err(NotBroken::Refused(errno)),
+                Reply::Done(_) | Reply::NeedGroups => return Err(NotBroken::Refused(Errno::EIO)),
+            }
         }
+        Err(NotBroken::TooLong)
     }
 
     /// Changes the list of the cluster's nodes. Once the change is committed, returns the number of the node that was

@@ -9,7 +9,7 @@ use crate::planted::Planted;
 use crate::scene::{Blackout, Event, Fault, Incarnation, Scene};
 use baton_core::meta::ops::{BreakLocks, PlaceFiles};
 use baton_core::node::Input;
-use baton_core::types::{Files, Ino, NodeId, Rule};
+use baton_core::types::{Files, NodeId, Rule};
 use std::collections::BTreeSet;
 
 pub(crate) fn start(scene: &mut Scene) {
@@ -178,10 +178,11 @@ fn power_goes(scene: &mut Scene, nodes: &mut Nodes, (node, incarnation): (usize,
 }
 
 fn order_to_break_locks(scene: &mut Scene, nodes: &mut Nodes) {
+    let Some(ino) = scene.lockable() else { return };
     scene.count("order to break locks");
     // If two nodes believe that they lead, each gets its own order, and both may be applied.
     for leader in nodes.leaders() {
-        let order = BreakLocks { ino: Ino::ROOT, session: None, request: scene.evidence.add_order() };
+        let order = BreakLocks { ino, session: None, request: scene.evidence.add_order() };
         nodes.get_mut(leader).give(scene, Input::BreakLocks(order));
     }
 }

@@ -170,6 +170,7 @@ impl Computer {
         if process.pending.is_some() {
             return None;
         }
+        process.lockable = scene.lockable();
         if !scene.calm
             && let Some((read, held)) = process.next_page(&mut scene.rng)
         {
@@ -256,7 +257,7 @@ impl Computer {
             _ => Cred::ROOT,
         };
         let process = &mut self.processes[at];
-        let call = call_of(&act, process.handle_for(&act, held), process.client);
+        let call = call_of(&act, process.handle_for(&act, held), process);
         let skips = matches!(act, Act::Sync { .. }) && scene.plan.planted == Some(Planted::SyncDoesNotWait);
         let call = if skips { Call::Close(Handle(0)) } else { call };
         let mistaken = self.mount == 0 && scene.plan.planted == Some(Planted::LockKindMistaken);
@@ -379,11 +380,12 @@ impl Computer {
         if let Some(valid) = valid {
             process.opened(act, &saw, valid);
         }
-        let history = &mut scene.evidence.history;
-        if let (Act::Create { name: LOG, .. }, Saw::Object(ino)) = (act, &saw) {
-            history.log = Some(*ino);
+        match (act, &saw) {
+            (Act::Create { name: LOG, .. }, Saw::Object(ino)) => scene.evidence.history.log = Some(*ino),
+            (Act::Lookup { name, .. }, Saw::Object(ino)) if *name == LOG + 1 => scene.evidence.first_home = Some(*ino),
+            _ => {}
         }
-        history.end(entry, scene.now, saw);
+        scene.evidence.history.end(entry, scene.now, saw);
         let pause = scene.plan.think_us;
         let audits = valid.is_some() && process.audits();
         // Bursts of calls fill the journal.

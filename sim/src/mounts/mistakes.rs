@@ -2,7 +2,7 @@
 
 use crate::planted::Planted;
 use crate::scene::Scene;
-use baton_core::meta::ops::WriteAt;
+use baton_core::meta::ops::{Return, WriteAt};
 use baton_core::meta::{Answer, Op, Record, Terms};
 use baton_core::mount::Valid;
 use baton_core::session::{Command, Reply, ToMount, ToNode};
@@ -123,6 +123,12 @@ impl Mistakes {
             Planted::ReturnOvertakes => overtake(commands, |_, later| matches!(later, Op::Return(_))),
             Planted::NameOvertakesBytes => {
                 overtake(commands, |earlier, later| matches!(earlier, Op::Write(_)) && !later.names().is_empty())
+            }
+            Planted::LocksStayAtMount => {
+                let is_lock = |op: &Op| matches!(op, Op::Replay(replay) if replay.op.changes_locks_of().is_some());
+                for command in commands.iter_mut().filter(|command| is_lock(&command.op)) {
+                    command.op = Return { dirs: Vec::new(), others: Vec::new() }.into();
+                }
             }
             Planted::DelegatedDespiteCopies => {
                 if let Some(Command { op: Op::Delegate(take), .. }) = commands.last() {

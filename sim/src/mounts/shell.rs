@@ -4,6 +4,7 @@ use super::mistakes::{Heard, Mistakes};
 use crate::clock::Clock;
 use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
+use baton_core::meta::Op;
 use baton_core::mount::{Caching, Config, Durable, Forget, Input, MountMachine, Output, Patience};
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::SessionId;
@@ -122,7 +123,14 @@ impl Shell {
     pub(super) fn send(&mut self, scene: &mut Scene, message: ToNode) {
         let Some(stream) = self.stream else { return };
         if let ToNode::Commands(commands) = &message {
-            commands.iter().for_each(|command| scene.evidence.journals.sent(command));
+            for command in commands {
+                if matches!(&command.op, Op::Replay(replay) if replay.op.changes_locks_of().is_some()) {
+                    // This is no change of the tree, and ends with the session anyway.
+                    scene.count("lock decided by a mount");
+                } else {
+                    scene.evidence.journals.sent(command);
+                }
+            }
         }
         let message = match scene.plan.planted {
             Some(planted) => self.mistakes.say(scene, planted, message),

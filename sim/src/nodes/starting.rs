@@ -9,7 +9,6 @@ use crate::planted::Planted;
 use crate::scene::{Event, Scene};
 use baton_core::meta::RunSizes;
 use baton_core::node::{Config, NodeMachine, Topology, Unfit};
-use baton_core::protocol::DELEGATES;
 use baton_core::types::{ClusterId, Members, NodeId, Owner, Services};
 use baton_core::upkeep::MergeRule;
 
@@ -33,7 +32,7 @@ impl Nodes {
     /// Adds a node with an empty disk, which is not started yet.
     pub(super) fn add(&mut self, scene: &mut Scene, members: Members) {
         let clock = Clock::new(&mut scene.rng, scene.now);
-        let oldest = if scene.plan.ahead { DELEGATES } else { 0 };
+        let oldest = scene.plan.oldest_build;
         let (seed, build) = (scene.rng.next(), Build::new(self.newest_build().max(oldest)));
         self.all.push(Node::new(self.all.len(), clock, seed, build, members));
     }

@@ -1,5 +1,6 @@
 //! Translates acts into calls, and outcomes into what programs saw.
 
+use super::process::Process;
 use crate::check::{Act, LockId, Saw, WriteId, whole};
 use crate::names::{LOG, name_id, name_of};
 use baton_core::meta::locks::LockKind;
@@ -68,7 +69,8 @@ fn setattr(ino: Ino, size: u64) -> SetAttr {
 }
 
 /// Returns the call with which a program does an act.
-pub(crate) fn call_of(act: &Act, handle: Option<Handle>, client: u64) -> Call {
+pub(crate) fn call_of(act: &Act, handle: Option<Handle>, process: &Process) -> Call {
+    let (client, lockable) = (process.client, process.lockable.unwrap_or(Ino::ROOT));
     let op = |op: Op| Call::Do(op);
     let ask = |query: Query| Call::Ask(query);
     let fallocate = |ino, offset, len, how, keep_size| op(Fallocate { ino, offset, len, how, keep_size }.into());
@@ -121,15 +123,15 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, client: u64) -> Call {
         Act::Lock { lock, exclusive, wait } => {
             let ((start, end), kind) = (bytes_of(lock), lock.kind);
             let (handle, owner) = (handle.unwrap_or(Handle(0)), owner_of(client, kind));
-            Call::Lock { ino: Ino::ROOT, handle, owner, kind, pid: 1, start, end, exclusive, wait }
+            Call::Lock { ino: lockable, handle, owner, kind, pid: 1, start, end, exclusive, wait }
         }
         Act::Unlock { lock } => {
             let ((start, end), kind) = (bytes_of(lock), lock.kind);
-            Call::Unlock { ino: Ino::ROOT, owner: owner_of(client, kind), kind, start, end }
+            Call::Unlock { ino: lockable, owner: owner_of(client, kind), kind, start, end }
         }
         Act::Flush => {
             let kind = LockKind::Process;
-            Call::Unlock { ino: Ino::ROOT, owner: owner_of(client, kind), kind, start: 0, end: u64::MAX }
+            Call::Unlock { ino: lockable, owner: owner_of(client, kind), kind, start: 0, end: u64::MAX }
         }
         Act::ReleaseLocked => Call::Release(handle.unwrap_or(Handle(0))),
         Act::LocksLost => unreachable!("nothing that a program calls"),

@@ -35,7 +35,8 @@ impl Process {
             let (dir, name) = (Ino::ROOT, LOG + 1 + mount as NameId);
             self.script.extend([Act::Mkdir { dir, name }, Act::Lookup { dir, name }]);
         }
-        if !self.script.is_empty() || !self.locked.is_empty() {
+        let locks_here = self.lockable == self.home.first().copied();
+        if !self.script.is_empty() || !self.locked.is_empty() && !locks_here {
             return self.next_act(rng);
         }
         match (rng.below(32), self.open.last().copied()) {
@@ -54,7 +55,7 @@ impl Process {
         let all = (std::mem::replace(&mut self.dirs, self.home.clone()), self.log.take());
         let next = loop {
             match self.next_act(rng) {
-                (Act::Lock { .. }, _) => {}
+                (Act::Lock { .. }, _) if !locks_here => {}
                 next => break next,
             }
         };
@@ -120,7 +121,9 @@ impl Process {
             }
             (148..=149, _, Some(ino), _) => (Act::Chown { ino, uid: rng.below(100) as u32 }, None),
             (150.., _, _, _) => self.again(rng, Act::Owner { dir, name }),
-            (100.., _, _, _) if self.lock_file.is_none() => (Act::Open { ino: Ino::ROOT, write: false }, None),
+            (100.., _, _, _) if self.lock_file.is_none() => {
+                (self.lockable.map_or(Act::List { dir }, |ino| Act::Open { ino, write: false }), None)
+            }
             (100.., _, _, _) => (lock_act(rng, &self.locked), None),
             (_, Some(held), _, _) => (file_act(rng, held.ino), Some(held)),
             _ => (Act::Create { dir, name, exclusive: false }, None),

@@ -54,7 +54,8 @@ pub(crate) struct Process {
     /// The home directory of the process's mount, and the newest directories in it.
     pub(super) home: Vec<Ino>,
     pub(super) log: Option<Ino>,
-    /// The root, opened to be locked, and the locks held there.
+    /// The directory that all programs lock, this process's handle of it, and the locks held there.
+    pub(crate) lockable: Option<Ino>,
     pub(super) lock_file: Option<Handle>,
     pub(super) locked: Vec<LockId>,
     /// Acts to do before anything else.
@@ -76,6 +77,7 @@ impl Process {
             dirs: vec![Ino::ROOT],
             home: Vec::new(),
             log: None,
+            lockable: None,
             lock_file: None,
             locked: Vec::new(),
             script: VecDeque::from([Act::Create { dir: Ino::ROOT, name: LOG, exclusive: false }]),
@@ -139,7 +141,7 @@ impl Process {
         }
     }
 
-    /// Returns the handle for an act: that of the open file, or that of the root, which is opened to be locked.
+    /// Returns the handle for an act: that of the open file, or that of the directory that is locked.
     pub(crate) fn handle_for(&mut self, act: &Act, held: Option<Held>) -> Option<Handle> {
         let handle = held.map(|held| held.handle).or(self.lock_file);
         if *act == Act::ReleaseLocked {
@@ -169,7 +171,7 @@ impl Process {
             (Act::Lookup { .. }, Saw::Object(ino)) => remember(&mut self.known, *ino),
             (Act::List { .. }, Saw::Listing(_)) if self.audits => {}
             (Act::Lock { lock, .. }, Saw::Done) if !self.locked.contains(lock) => self.locked.push(*lock),
-            // The process has lost its locks on the root, so it must close the root before it can lock the root again.
+            // The process has lost its locks, so it must close the directory before it can lock it again.
             (Act::Lock { .. }, Saw::Nothing) => self.script.extend([Act::Flush]),
             // A refused `flock` releases the old one.
             (Act::Lock { lock, .. }, Saw::Failed(_)) if lock.kind == LockKind::Flock => {
@@ -195,7 +197,7 @@ impl Process {
         match done {
             // The log is only appended to, so it is not added to the files for other acts.
             Done::Opened { .. } if self.log.is_some() && self.log == object(saw) => {}
-            Done::Opened { handle, attr } if attr.ino == Ino::ROOT => self.lock_file = Some(handle),
+            Done::Opened { handle, attr } if Some(attr.ino) == self.lockable => self.lock_file = Some(handle),
             Done::Opened { handle, attr } => {
                 self.open.push(Held { handle, ino: attr.ino, write: true, cached: false, fenced });
             }

@@ -17,6 +17,7 @@ pub(crate) struct Evidence {
     /// The objects that a mount has asked for last, and the first reserved number; for planted mistakes.
     pub(crate) delegating: Vec<Ino>,
     pub(crate) reserved: Option<Ino>,
+    pub(crate) first_home: Option<Ino>,
     /// For each order to break locks, whether it was applied.
     orders: Vec<bool>,
     /// The entries that removed guests.
@@ -51,8 +52,10 @@ impl Evidence {
     /// node's report counts, because no node shows the change earlier. Returns whether the report counts and there were
     /// any locks.
     pub(crate) fn locks_broken(&mut self, now: u64, request: u64, reply: &Reply) -> Result<bool, String> {
-        let Reply::Done(Answer::Broken(locks)) = reply else {
-            return Err(format!("an order to break locks was answered {reply:?}"));
+        let locks = match reply {
+            Reply::Done(Answer::Broken(locks)) => locks,
+            Reply::Done(Answer::Delegated(_)) => return Ok(false),
+            _ => return Err(format!("an order to break locks was answered {reply:?}")),
         };
         if std::mem::replace(&mut self.orders[request as usize], true) {
             return Ok(false);

@@ -19,7 +19,7 @@ use crate::plan::Plan;
 use crate::rng::Rng;
 use crate::stats::Stats;
 use baton_core::session::{ToMount, ToNode};
-use baton_core::types::GuestId;
+use baton_core::types::{GuestId, Ino};
 use evidence::Evidence;
 use future::Future;
 use network::Network;
@@ -49,6 +49,11 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
+    /// Returns the directory that programs lock, once it exists.
+    pub(crate) fn lockable(&self) -> Option<Ino> {
+        if self.plan.locks_at_home { self.evidence.first_home } else { Some(Ino::ROOT) }
+    }
+
     pub(crate) fn new(plan: Plan) -> Scene {
         let mut rng = Rng::new(plan.seed);
         let delay = [100, 300, 1_000, 20_000][rng.below(4)];

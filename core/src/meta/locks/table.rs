@@ -122,6 +122,11 @@ impl FileLocks {
         ended
     }
 
+    /// Whether this session holds all locks, and nobody waits.
+    pub(in crate::meta) fn are_all_of(&self, session: SessionId) -> bool {
+        self.waiting.is_empty() && self.held.iter().all(|lock| lock.by.session == session)
+    }
+
     pub(in crate::meta) fn holders(&self) -> BTreeSet<SessionId> {
         self.held.iter().map(|lock| lock.by.session).collect()
     }

@@ -19,6 +19,9 @@ impl Step for BreakLocks {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<Answer> {
         access::must_be_root(cred)?;
         txn.inode(self.ino)?;
+        if txn.are_locks_elsewhere(self.ino) {
+            return Ok(Answer::Delegated(self.ino));
+        }
         let mut locks = locks::load(txn, self.ino)?;
         let mut from = locks.holders();
         from.retain(|session| self.session.is_none_or(|only| only == *session));

@@ -2,6 +2,7 @@
 
 use crate::limits::{DELEGATED_AT_ONCE, NAME_MAX, RESERVED_AT_ONCE};
 use crate::meta::delegation::{Records, encode};
+use crate::meta::locks::FileLocks;
 use crate::meta::{Answer, Inode, Key, Run, Step, Store, Txn, Value, locks};
 use crate::types::{Cred, Errno, Ino, Kind, Name};
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,10 @@ impl Step for Delegate {
                 let (from, to) = (Key::Entry(ino, Name::first()), Key::Entry(Ino(ino.0 + 1), Name::first()));
                 records.extend(txn.range(&from, &to, names)?.into_iter().map(|(key, entry)| (key, Some(entry))));
             }
+            if let Some(locks) = own_locks(txn, ino)?.filter(|locks| locks.len() <= room) {
+                room -= locks.len();
+                records.push((Key::Locks(ino), Some(Value::Locks(locks))));
+            }
         }
         txn.change_held(|held| granted.into_iter().for_each(|ino| held.add(ino..ino + 1)))?;
         Ok(Answer::Records { answer: Box::new(Answer::Done), records: encode(&records)? })
@@ -54,6 +59,12 @@ fn free<S: Store + ?Sized>(txn: &Txn<'_, S>, ino: Ino) -> Run<Option<Inode>> {
         return Ok(None);
     }
     Ok(txn.find_inode(ino)?.filter(|inode| inode.nlink > 0 && inode.covers == 0 && inode.target.len() <= NAME_MAX))
+}
+
+/// Returns the locks of an object if its holder can decide about them alone.
+fn own_locks<S: Store + ?Sized>(txn: &Txn<'_, S>, ino: Ino) -> Run<Option<FileLocks>> {
+    let Some(session) = txn.session.filter(|_| txn.delegates_locks) else { return Ok(None) };
+    Ok(Some(locks::load(txn, ino)?).filter(|locks| locks.are_all_of(session)))
 }
 
 /// Ends the session's delegations of these objects.

@@ -27,6 +27,9 @@ pub struct Lock {
 impl Step for Lock {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, _cred: &Cred) -> Run<Answer> {
         txn.inode(self.ino)?;
+        if txn.are_locks_elsewhere(self.ino) {
+            return Ok(Answer::Delegated(self.ino));
+        }
         let lock = FileLock {
             exclusive: self.exclusive,
             pid: self.pid,
@@ -130,6 +133,8 @@ pub struct GetLock {
 
 impl Step for GetLock {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, _cred: &Cred) -> Run<Answer> {
+        // A question that reads the inode of a delegated object waits for the return, and so for the holder's locks.
+        txn.find_inode(self.ino)?;
         let (by, kind, start, end) = (self.by, LockKind::Process, self.start, self.end);
         let lock = FileLock { by, kind, pid: 0, start, end, exclusive: self.exclusive.unwrap_or(false) };
         let locks = locks::load(txn, self.ino)?;

@@ -15,7 +15,7 @@ pub struct Replay {
     pub made: Option<Ino>,
     /// The number of further writes that were merged into this one.
     pub merged: u32,
-    /// A digest of the inodes as the operation left them.
+    /// A digest of the inodes and locks as the operation left them.
     pub outcome: u64,
 }
 
@@ -23,7 +23,8 @@ impl Step for Replay {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<Answer> {
         txn.must_be_unused(self.made)?;
         let (_, outcome) = self.carry_out(txn, cred)?;
-        let are_held = txn.changes().keys().filter_map(kept_with).all(|ino| txn.holds(ino));
+        let mut changed = txn.changes().keys().filter_map(kept_with).chain(self.op.changes_locks_of());
+        let are_held = changed.all(|ino| txn.holds(ino));
         if are_held && outcome == self.outcome { Ok(Answer::Done) } else { Err(Errno::EIO.into()) }
     }
 }
@@ -32,8 +33,10 @@ impl Replay {
     /// Runs the operation, at the mount or at a node. Returns its answer and the digest of its outcome.
     pub fn carry_out<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<(Answer, u64)> {
         (txn.now, txn.reserved, txn.inline_max) = (self.stamp, self.made, REPLAYED_WRITE_MAX);
-        // Broken locks refuse nothing here. The next holder of the lock cannot have used the file yet.
-        let session = txn.session.take();
+        let session = txn.session;
+        // Only a lock needs its session. Without one, broken locks refuse no write: the next holder of the lock cannot
+        // have used the file yet.
+        txn.session = session.filter(|_| txn.delegates_locks && self.op.changes_locks_of().is_some());
         let answer = self.op.run(txn, cred)?;
         txn.session = session;
         if let (Op::Write(write), 1..) = (&*self.op, self.merged) {
@@ -46,15 +49,23 @@ impl Replay {
     }
 }
 
-/// Returns a digest of the changed inodes, without the fields that freeing extents changes in the background.
+/// Returns a digest of the changed inodes and locks, without the fields that freeing extents changes in the background.
 fn outcome<S: Store + ?Sized>(txn: &Txn<'_, S>) -> u64 {
     let mut digest = Digest::default();
+    let mut add = |numbers: &[u64]| numbers.iter().for_each(|number| digest.add(&number.to_le_bytes()));
     for change in txn.changes() {
-        let (Key::Inode(ino), Some(Value::Inode(inode))) = change else { continue };
-        let rights = [inode.mode.into(), inode.uid, inode.gid, inode.nlink].map(u64::from);
-        let times = [inode.atime, inode.mtime, inode.ctime].map(|time| time.as_nanos() as u64);
-        let numbers = [ino.0, inode.size, inode.content.0, inode.next_cookie.0];
-        numbers.iter().chain(&rights).chain(&times).for_each(|number| digest.add(&number.to_le_bytes()));
+        match change {
+            (Key::Inode(ino), Some(Value::Inode(inode))) => {
+                add(&[ino.0, inode.size, inode.content.0, inode.next_cookie.0]);
+                add(&[inode.mode.into(), inode.uid, inode.gid, inode.nlink].map(u64::from));
+                add(&[inode.atime, inode.mtime, inode.ctime].map(|time| time.as_nanos() as u64));
+            }
+            (Key::Locks(_), Some(Value::Locks(locks))) => {
+                locks.held.iter().for_each(|lock| add(&[lock.by.owner, lock.start, lock.end, lock.exclusive.into()]));
+            }
+            (Key::Locks(ino), None) => add(&[ino.0]),
+            _ => {}
+        }
     }
     digest.end()
 }

@@ -28,10 +28,11 @@ use super::copies::Copies;
 use super::io::Durable;
 use super::records::Records;
 use crate::limits::{DELEGATED_AT_ONCE, INLINE_WRITE_MAX, RESERVED_AT_ONCE};
+use crate::meta::locks::FileLocks;
 use crate::meta::ops::{Delegate, Forward, Reserve, Write, WriteData};
 use crate::meta::{Answer, Memory, Op, delegation};
 use crate::session::Reply;
-use crate::types::{Attr, Cred, Ino, Name, Object, Version};
+use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Version};
 use habits::Habits;
 use lease::Lease;
 use losses::Losses;
@@ -129,15 +130,22 @@ impl Delegations {
             && source.is_some_and(|source| is_dense(source) && source.size <= INLINE_WRITE_MAX as u64)
     }
 
-    pub(super) fn predict(&mut self, cred: &Cred, op: &Op, now: u64) -> Outcome {
+    pub(super) fn predict(&mut self, by: (Option<SessionId>, &Cred), op: &Op, now: u64) -> Outcome {
         self.active_until = now + ACTIVE_US;
         self.habits.count_change(matches!(op, Op::Unlink(_) | Op::Rmdir(_)));
         let made = self.number_for(op, now);
-        predict::predict(&self.records, cred, op, self.lease.next_stamp(now), made)
+        predict::predict(&self.records, by, op, self.lease.next_stamp(now), made)
     }
 
     fn number_for(&self, op: &Op, now: u64) -> Option<Ino> {
         self.numbers.front().map(|free| Ino(free.start)).filter(|_| makes_an_object(op) && self.may_grow(now))
+    }
+
+    /// Notes that this mount has made an object, which has no locks yet.
+    pub(super) fn has_made(&mut self, made: Option<Ino>, now: u64) {
+        if let Some(made) = made.filter(|_| self.lease.has_locks) {
+            self.records.keep_locks(made, FileLocks::default(), now);
+        }
     }
 
     pub(super) fn use_number(&mut self, made: Option<Ino>) {
@@ -196,6 +204,9 @@ impl Delegations {
             self.records.keep(delegation::decode(&records)?, now);
             reply = Reply::Done(*answer);
         }
+        if let Op::Forward(forward) = op {
+            self.has_made(forward.made, now);
+        }
         self.unpin(op, now);
         match (op, &reply) {
             (Op::Reserve(_), Reply::Done(Answer::Reserved(first))) => {
@@ -216,14 +227,14 @@ impl Delegations {
         match op {
             Op::Delegate(Delegate { inos }) => {
                 for ino in inos {
-                    self.records.pinned.remove(ino);
+                    self.records.unpin(*ino);
                     if self.records.holds(*ino) {
                         self.habits.was_granted(*ino);
                     }
                 }
             }
             Op::Forward(Forward { op, held, made, .. }) => {
-                held.iter().chain(made).for_each(|ino| _ = self.records.pinned.remove(ino));
+                held.iter().chain(made).for_each(|ino| self.records.unpin(*ino));
                 self.leaving.extend(made.filter(|unused| !self.records.holds(*unused)));
                 let is_of_no_use =
                     |file: &Ino| self.records.inode(*file).is_some_and(|file| !is_dense(file) || file.nlink == 0);

@@ -34,15 +34,24 @@ pub(super) fn is_dense(inode: &Inode) -> bool {
 }
 
 /// Runs an operation. `made` is the number for the object that it makes.
-pub(super) fn predict(records: &Records, cred: &Cred, op: &Op, stamp: Stamp, made: Option<Ino>) -> Outcome {
+pub(super) fn predict(
+    records: &Records,
+    (session, cred): (Option<SessionId>, &Cred),
+    op: &Op,
+    stamp: Stamp,
+    made: Option<Ino>,
+) -> Outcome {
     let Some(stand_in) = stand_in(records, op).filter(|op| makes_an_object(op) == made.is_some()) else {
         return Outcome::Unknown;
     };
     let mut replay = Replay { op: Box::new(stand_in), stamp, made, merged: 0, outcome: 0 };
     let state = State { records, made };
     let mut txn = Txn::new(&state, stamp);
+    (txn.session, txn.delegates_locks) = (session, true);
     let answer;
     (answer, replay.outcome) = match replay.carry_out(&mut txn, cred) {
+        // Only the nodes keep a queue for locks.
+        Ok((Answer::Queued, _)) => return Outcome::Unknown,
         Ok(done) => done,
         Err(Stop::Errno(errno)) => return Outcome::Fails(errno),
         Err(Stop::NeedGroups) => return Outcome::NeedsGroups,
@@ -81,7 +90,7 @@ fn stand_in(records: &Records, op: &Op) -> Option<Op> {
             (dir == new_dir || moved.all(|entry| entry.kind != Kind::Directory)).then(|| op.clone())
         }
         Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_) | Op::Link(_) | Op::Unlink(_) | Op::Rmdir(_) => Some(op.clone()),
-        Op::SetAttr(_) | Op::SetXattr(_) | Op::RemoveXattr(_) => Some(op.clone()),
+        Op::SetAttr(_) | Op::SetXattr(_) | Op::RemoveXattr(_) | Op::Lock(_) | Op::Unlock(_) => Some(op.clone()),
         _ => None,
     }
 }
@@ -100,6 +109,8 @@ impl Store for State<'_> {
                 Ok(Some(Value::Volume(Volume { cluster, next_ino, next_session, inodes: 0, allocated: u64::MAX / 2 })))
             }
             Key::Slice(_) => Ok(None),
+            // An object with broken locks is not delegated, and the locks of a delegated one cannot be broken.
+            Key::LocksBroken(..) => Ok(None),
             Key::Inode(ino) if self.made == Some(*ino) => Ok(None),
             key => match self.records.get(key)? {
                 // An orphan may be freed before the change arrives.

@@ -220,9 +220,15 @@ impl Gate {
     pub(in crate::node) fn holder_acted(&mut self, session: SessionId, reply: &Reply, here: &Here, out: &mut Outbox) {
         self.holders.hears_from(session);
         if let Reply::Done(Answer::Delegated(ino)) = *reply
-            && here.leads()
             && here.state.holder(ino) != Some(session)
         {
+            self.reclaim(ino, here, out);
+        }
+    }
+
+    /// Asks the holder of an object to return it, if there is one.
+    pub(in crate::node) fn reclaim(&mut self, ino: Ino, here: &Here, out: &mut Outbox) {
+        if here.leads() {
             self.holders.reclaim(&[ino], here, out);
         }
     }

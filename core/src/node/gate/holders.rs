@@ -79,6 +79,7 @@ impl Holders {
             lasts: if has_room(&view.spaces, here) { DELEGATION_LEASE_US } else { 0 },
             date: here.now.real.max(here.state.last_stamp()),
             has_rules: matches!(view.get(&Key::Rules), Ok(Some(Value::Rules(rules))) if !rules.0.is_empty()),
+            has_locks: here.state.delegates_locks(),
         }
     }
 

@@ -114,6 +114,9 @@ impl Parts {
                 reports.walked(walk);
             }
             input @ (Input::Looked { .. } | Input::BreakLocks(_) | Input::ChangeMembers { .. } | Input::GiveUp(_)) => {
+                if let Input::BreakLocks(order) = &input {
+                    self.gate.reclaim(order.ino, here, out);
+                }
                 if let Some(leader) = &mut self.leader {
                     leader.ordered(input, now);
                 }

@@ -4,7 +4,7 @@ use super::{Effect, State};
 use crate::limits::SESSION_WINDOW_BYTES;
 use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
-use crate::protocol::{DELEGATES, Item};
+use crate::protocol::{DELEGATES, DELEGATES_LOCKS, Item};
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::View;
 
@@ -12,6 +12,11 @@ impl State {
     /// Whether the version in force knows delegations.
     pub(in crate::node) fn delegates(&self) -> bool {
         self.in_force >= Some(DELEGATES)
+    }
+
+    /// Whether a delegation covers the locks of its object in the version in force.
+    pub(in crate::node) fn delegates_locks(&self) -> bool {
+        self.in_force >= Some(DELEGATES_LOCKS)
     }
 
     pub(in crate::node) fn holder(&self, ino: Ino) -> Option<SessionId> {

@@ -22,7 +22,7 @@ impl State {
         let view = self.shared.read();
         let mut txn = Txn::new(&*view, stamp);
         (txn.session, txn.extents_at_once) = (session, self.extents_at_once);
-        txn.delegations = Some(&view.delegations);
+        (txn.delegations, txn.delegates_locks) = (Some(&view.delegations), self.delegates_locks());
         let mut outcome = match session.map_or(Ok(None), |session| in_the_way(&view, session, op)) {
             Ok(Some(ino)) => return Reply::Done(Answer::Delegated(ino)),
             Ok(None) => op.run(&mut txn, cred),

@@ -165,10 +165,11 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
         ino().prop_map(Answer::Reserved),
         (attr(), blob(0, 200))
             .prop_map(|(attr, records)| Answer::Records { answer: Box::new(Answer::Attr(attr)), records }),
-        (any::<(u64, bool)>(), stamp()).prop_map(|((lasts, has_rules), date)| Answer::Terms(Terms {
+        (any::<(u64, bool, bool)>(), stamp()).prop_map(|((lasts, has_rules, has_locks), date)| Answer::Terms(Terms {
             lasts,
             date,
-            has_rules
+            has_rules,
+            has_locks
         })),
         blob(0, 200).prop_map(Answer::Xattr),
         blob(0, 200).prop_map(Answer::XattrNames),

@@ -5,12 +5,12 @@ use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, SmallDisk, catch, eventually, folder, go_first, number_from_env, ran_alone, sh, sized,
     with_baton,
 };
-use rustix::fs::OFlags;
+use rustix::fs::{FlockOperation, OFlags, flock};
 use rustix::io::Errno;
 use rustix::process::Signal;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -83,6 +83,40 @@ fn fsync_o_sync_and_a_durable_close_wait_for_the_nodes_and_a_plain_write_does_no
         assert_eq!(others, [false; 3]);
         plain.then_some(())
     });
+}
+
+#[test]
+fn a_holder_grants_locks_by_itself_and_others_respect_them() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let try_lock = |file: &File| flock(file, FlockOperation::NonBlockingLockExclusive);
+    // The other mount has the file open before it is delegated, so that only its lock recalls the delegation.
+    let theirs = File::create(b.path("file")).unwrap();
+    // On a busy machine a lease may run out, and then the locks wait too.
+    let file = eventually("locks are granted and refused while all nodes are stopped", PATIENCE, || {
+        let (file, second) = (held_file(&cluster, &a, "file", OFlags::empty()), File::open(a.path("file")).unwrap());
+        signal_all(&mut cluster, Signal::STOP);
+        let locker = std::thread::spawn(move || {
+            assert_eq!((try_lock(&second), try_lock(&file)), (Ok(()), Err(Errno::AGAIN)));
+            flock(&second, FlockOperation::Unlock).and_then(|()| try_lock(&file)).map(|()| file)
+        });
+        std::thread::sleep(Duration::from_millis(500));
+        let is_done = locker.is_finished();
+        signal_all(&mut cluster, Signal::CONT);
+        Some(locker.join().unwrap().unwrap()).filter(|_| is_done)
+    });
+    assert_eq!(try_lock(&theirs), Err(Errno::AGAIN));
+
+    let order = format!("{}baton lock break {}", with_baton(&cluster.addresses()), theirs.metadata().unwrap().ino());
+    drop(held_file(&cluster, &a, "file", OFlags::empty()));
+    assert!(sh(Path::new("/"), &order).contains("broken: the exclusive lock"));
+    assert_eq!(try_lock(&theirs), Ok(()));
+    assert!((&file).write_all(b"late").is_err());
+    cluster.assert_sound();
 }
 
 #[test]

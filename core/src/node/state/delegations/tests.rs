@@ -1,6 +1,7 @@
 use super::*;
+use crate::meta::locks::LockKind;
 use crate::meta::ops::*;
-use crate::meta::{Inode, Memory, Txn};
+use crate::meta::{Inode, Memory, Txn, delegation};
 use crate::node::load::Load;
 use crate::protocol::{Batch, Speaks, encode_batch};
 use crate::session::Command;
@@ -13,7 +14,8 @@ const OTHER: SessionId = SessionId(2);
 const FILE: Ino = Ino(2);
 
 fn apply(state: &mut State, item: Item) {
-    let data = encode_batch(DELEGATES, &Batch { stamp: Stamp::new(1, 0), items: vec![item] }).unwrap();
+    let data = encode_batch(state.in_force.unwrap_or(DELEGATES), &Batch { stamp: Stamp::new(1, 0), items: vec![item] })
+        .unwrap();
     state.queue(vec![Entry { index: state.taken() + 1, term: 1, data: data.into(), ..Entry::default() }]);
     while state.has_more() {
         state.advance(&mut Load::default());
@@ -30,7 +32,8 @@ fn act(state: &mut State, session: SessionId, op: impl Into<Op>) -> Option<Reply
 
 /// Returns a state with two sessions and a delegated file. One operation frees a single extent.
 fn delegated() -> State {
-    let mut state = State::new(Arc::new(Memory::default()), (0, 0), Speaks { oldest: DELEGATES, newest: DELEGATES }, 1);
+    let mut state =
+        State::new(Arc::new(Memory::default()), (0, 0), Speaks { oldest: DELEGATES, newest: DELEGATES_LOCKS }, 1);
     apply(&mut state, Item::Form { cluster: ClusterId(1), owner: Owner::ROOT });
     (1..=2).for_each(|nonce| apply(&mut state, Item::OpenSession { client: String::new(), nonce }));
     act(&mut state, HOLDER, Mknod { dir: Ino::ROOT, name: Name::first(), kind: Kind::File, mode: 0o644, rdev: 0 });
@@ -92,4 +95,48 @@ fn a_replay_succeeds_on_a_file_with_too_many_covers() {
         assert_eq!(act(&mut state, HOLDER, replay), Some(Reply::Done(Answer::Done)));
     }
     assert!(is_crowded(&file(&state)));
+}
+
+fn lock(start: u64) -> Lock {
+    Lock { ino: FILE, owner: 1, kind: LockKind::Process, pid: 1, start, end: start, exclusive: true, ticket: None }
+}
+
+/// Returns the file, and asks for it again. Returns whether its locks came with it.
+fn delegate_again(state: &mut State) -> bool {
+    act(state, HOLDER, Return { dirs: Vec::new(), others: vec![FILE] });
+    let Some(Reply::Done(Answer::Records { records, .. })) = act(state, HOLDER, Delegate { inos: vec![FILE] }) else {
+        panic!("the file is not delegated");
+    };
+    delegation::decode(&records).unwrap().iter().any(|(key, _)| *key == Key::Locks(FILE))
+}
+
+#[test]
+fn a_delegation_covers_locks_from_their_version_on_unless_others_hold_some() {
+    let (mut state, done) = (delegated(), Some(Reply::Done(Answer::Done)));
+    assert!(!delegate_again(&mut state));
+    assert_eq!(act(&mut state, OTHER, lock(0)), done);
+
+    apply(&mut state, Item::Raise(DELEGATES_LOCKS));
+    assert_eq!(act(&mut state, OTHER, lock(1)), Some(Reply::Done(Answer::Delegated(FILE))));
+    assert_eq!(act(&mut state, HOLDER, lock(2)), done);
+    assert!(!delegate_again(&mut state));
+    assert_eq!(act(&mut state, OTHER, Unlock { ino: FILE, owner: 1, kind: LockKind::Process, start: 0, end: 0 }), done);
+    assert!(delegate_again(&mut state));
+
+    apply(&mut state, Item::Own(BreakLocks { ino: FILE, session: None, request: 1 }.into()));
+    assert_eq!(act(&mut state, HOLDER, lock(3)), done, "the order has to wait for the return");
+}
+
+#[test]
+fn a_replayed_lock_that_is_not_granted_ends_the_session() {
+    let mut state = delegated();
+    act(&mut state, OTHER, lock(0));
+    apply(&mut state, Item::Raise(DELEGATES_LOCKS));
+    let replay = Replay { op: Box::new(lock(0).into()), stamp: Stamp::new(2, 0), made: None, merged: 0, outcome: 0 };
+    let known = Memory([(Key::Inode(FILE), Value::Inode(file(&state)))].into());
+    let mut txn = Txn::new(&known, replay.stamp);
+    (txn.session, txn.delegates_locks) = (Some(HOLDER), true);
+    let (answer, outcome) = replay.carry_out(&mut txn, &Cred::ROOT).unwrap();
+    assert_eq!(answer, Answer::Done);
+    assert_eq!(act(&mut state, HOLDER, Replay { outcome, ..replay }), None);
 }
