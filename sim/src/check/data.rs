@@ -5,14 +5,20 @@ use bytes::Bytes;
 /// The identity of a write. 0 stands for bytes that were never written, which read as zeros.
 pub type WriteId = u64;
 
-/// Returns the endless bytes of a write, starting at `at`.
-pub(super) fn bytes_from(id: WriteId, at: u64) -> impl Iterator<Item = u8> {
-    (at / 8..).flat_map(move |n| word(id, n).to_le_bytes()).skip((at % 8) as usize)
+/// Whether these are the bytes of a write, starting at `at`.
+pub(super) fn are_from(id: WriteId, at: u64, bytes: &[u8]) -> bool {
+    let (first, skipped) = (at / 8, (at % 8) as usize);
+    let (head, rest) = bytes.split_at(bytes.len().min(8 - skipped));
+    let (words, tail) = rest.as_chunks();
+    word(id, first).to_le_bytes()[skipped..].starts_with(head)
+        && words.iter().zip(first + 1..).all(|(bytes, n)| u64::from_le_bytes(*bytes) == word(id, n))
+        && word(id, first + 1 + words.len() as u64).to_le_bytes().starts_with(tail)
 }
 
 /// Returns the bytes of a write of this length.
 pub fn whole(id: WriteId, len: u64) -> Bytes {
-    bytes_from(id, 0).take(len as usize).collect()
+    let words: Vec<[u8; 8]> = (0..len.div_ceil(8)).map(|n| word(id, n).to_le_bytes()).collect();
+    Bytes::from(words.into_flattened()).slice(..len as usize)
 }
 
 /// Returns the eight bytes of a write at position 8 * `n`. None of them is zero, so that written bytes differ from
@@ -29,4 +35,22 @@ pub(crate) fn mix(mut x: u64) -> u64 {
     x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     x = (x ^ (x >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
     x ^ (x >> 31)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_part_of_a_write_is_recognized_and_each_wrong_byte_is_noticed() {
+        let written = whole(7, 30);
+        for (from, to) in (0..30).flat_map(|from| (from..=30).map(move |to| (from, to))) {
+            assert!(are_from(7, from as u64, &written[from..to]));
+            for wrong in 0..to - from {
+                let mut read = written[from..to].to_vec();
+                read[wrong] ^= 2;
+                assert!(!are_from(7, from as u64, &read), "byte {wrong} of {from}..{to}");
+            }
+        }
+    }
 }

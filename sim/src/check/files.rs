@@ -1,7 +1,7 @@
 //! Checks that every file's content behaves like one register of bytes: each read returns exactly what the writes
 //! before it left.
 
-use super::data::{WriteId, bytes_from};
+use super::data::{WriteId, are_from};
 use super::history::{Act, History, Record, Saw};
 use super::linear::{Call, Model, judge};
 use baton_core::types::Ino;
@@ -108,7 +108,7 @@ impl File {
         pieces.iter().all(|piece| {
             let part = &seen[at..at + piece.len as usize];
             at += piece.len as usize;
-            bytes_from(piece.id, piece.at).zip(part).all(|(written, read)| written == *read)
+            are_from(piece.id, piece.at, part)
         })
     }
 }
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn pieces_are_cut_and_put() {
-        let byte = |id, at| bytes_from(id, at).next().unwrap();
+        let byte = |id, at: usize| crate::check::whole(id, 8)[at];
         let file = File::default().put(4, vec![Piece { len: 4, id: 7, at: 0 }]);
         assert_eq!(file.size(), 8);
         let file = file.put(6, vec![Piece { len: 1, id: 9, at: 0 }]);
