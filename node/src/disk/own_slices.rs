@@ -97,17 +97,23 @@ impl OwnSlices {
         self.act(&self.reads, move |store, _| Ok(crc32c::crc32c(get_here(store, &part)?.data()))).await
     }
 
+    /// Stores a slice that a mount of this node has written.
     pub(crate) async fn put(&self, id: SliceId, data: Summed) -> Result<(), SliceFault> {
-        let put = move |store: &SliceStore, room: &Room| {
-            refuse_if_full(room)?;
-            store.put(id, &data).map_err(|error| fault_of(&error))
-        };
-        self.act(&self.writes, put).await
+        self.act(&self.writes, move |store, room| put_here(store, room, id, &data)).await
+    }
+
+    /// Stores a replica for another node. Readers of a new file are mostly at its writer's node, so only that node keeps
+    /// the bytes in memory.
+    pub(crate) async fn put_for_peer(&self, id: SliceId, data: Summed) -> Result<(), SliceFault> {
+        self.act(&self.writes, move |store, room| put_here(store, room, id, &data).inspect(|()| store.uncache(id)))
+            .await
     }
 
     /// Stores a good replica, in the place of this node's old one if there is one.
     pub(crate) async fn replace(&self, id: SliceId, data: Summed) -> Result<(), SliceFault> {
-        let replace = move |store: &SliceStore, _: &Room| store.replace(id, &data).map_err(|error| fault_of(&error));
+        let replace = move |store: &SliceStore, _: &Room| {
+            store.replace(id, &data).inspect(|()| store.uncache(id)).map_err(|error| fault_of(&error))
+        };
         self.act(&self.writes, replace).await
     }
 
@@ -186,6 +192,11 @@ impl OwnSlices {
 /// Refuses file data when only the reserve is left, which is for the log, the state and deletions.
 fn refuse_if_full(room: &Room) -> Result<(), SliceFault> {
     if room.free().is_some_and(|free| free < DISK_RESERVE) { Err(SliceFault::Full) } else { Ok(()) }
+}
+
+fn put_here(store: &SliceStore, room: &Room, id: SliceId, data: &Summed) -> Result<(), SliceFault> {
+    refuse_if_full(room)?;
+    store.put(id, data).map_err(|error| fault_of(&error))
 }
 
 /// Reads a slice on this thread, however long that takes.

@@ -75,7 +75,7 @@ impl Peers for LocalPeers {
 
     fn put_slice(&self, to: NodeId, id: SliceId, data: Summed) -> Later<Result<(), SliceFault>> {
         let node = self.net.get(to);
-        Box::pin(async move { node.ok_or(SliceFault::Unreachable)?.own.put(id, data).await })
+        Box::pin(async move { node.ok_or(SliceFault::Unreachable)?.own.put_for_peer(id, data).await })
     }
 
     fn get_slice(&self, from: NodeId, part: SlicePart) -> Later<Result<Summed, SliceFault>> {

@@ -41,7 +41,7 @@ impl slices_server::Slices for SlicesService {
         }
         // A request from another node never waits for this room, because two primaries could then wait for each other.
         let outcome = if replica_only {
-            self.own.put(id, data).await.map(|()| vec![self.me])
+            self.own.put_for_peer(id, data).await.map(|()| vec![self.me])
         } else {
             let _room = self.room.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
             self.slices.put(id, data, file).await

@@ -5,11 +5,12 @@ use super::location::ALIGN;
 use crate::storage::sync_folder;
 use crate::unpoisoned::unpoisoned;
 use rustix::buffer::spare_capacity;
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use rustix::io::{pread, retry_on_intr};
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -110,6 +111,11 @@ pub(super) fn read_up_to(file: &File, len: usize, offset: u64) -> io::Result<Vec
     }
     bytes.truncate(len);
     Ok(bytes)
+}
+
+/// Asks the kernel to drop a range from its page cache.
+pub(super) fn drop_pages(file: &File, offset: u64, len: u64) {
+    let _only_advice = fadvise(file, offset, NonZeroU64::new(len), Advice::DontNeed);
 }
 
 fn write_zeros(file: &File, offset: u64, len: u64) -> io::Result<()> {

@@ -33,7 +33,7 @@ use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
 use baton_proto::Summed;
 pub use error::{Part, SliceError};
-use files::{Files, punch};
+use files::{Files, drop_pages, punch};
 use location::Location;
 use read::read_record;
 pub use scan::{DamagedRange, OpenReport};
@@ -48,6 +48,8 @@ use tail::Tail;
 /// The size of a segment file: large enough that a full disk has few files, small enough that the newest file can be
 /// checked at every start.
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
+/// The shortest slice that [`SliceStore::uncache`] drops.
+const UNCACHED_MIN: u32 = 512 * 1024;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
@@ -158,6 +160,15 @@ impl SliceStore {
                 Err(SliceError::Damaged { id, part, path: self.files.path(location.segment) })
             }
             Err(error) => Err(SliceError::io("read", &self.files.path(location.segment))(error)),
+        }
+    }
+
+    /// Drops a long slice from the page cache, so that it pushes nothing else out. The next slice then gets the same
+    /// pages, which costs the kernel less than new ones. A short slice is not worth the call.
+    pub fn uncache(&self, id: SliceId) {
+        let Some(location) = self.location(id).filter(|location| location.len >= UNCACHED_MIN) else { return };
+        if let Ok(file) = self.files.get(location.segment) {
+            drop_pages(&file, location.offset(), record::room(location.len));
         }
     }
 

@@ -2,13 +2,12 @@
 
 use super::SliceStore;
 use super::error::SliceError;
+use super::files::drop_pages;
 use super::location::Location;
 use super::read::read_record;
 use super::record::{self, HEADER_MAX};
 use crate::unpoisoned::unpoisoned;
 use baton_core::types::SliceId;
-use rustix::fs::{Advice, fadvise};
-use std::num::NonZeroU64;
 
 /// The position at which a scrub continues. The default is the beginning. A node starts at [`SliceStore::anywhere`],
 /// because its process may end before the scrub has read all slices.
@@ -79,10 +78,8 @@ impl SliceStore {
     /// Whether a slice can be read back whole. A read error counts as damage.
     fn is_sound(&self, id: SliceId, location: Location) -> bool {
         let read = self.files.get(location.segment).and_then(|file| {
-            // The kernel is asked to drop these pages from its cache, so that the bytes come from the disk and not from
-            // memory.
-            let bytes = NonZeroU64::new(HEADER_MAX as u64 + record::room(location.len));
-            let _ = fadvise(&file, location.offset(), bytes, Advice::DontNeed);
+            // The bytes have to come from the disk, and not from memory.
+            drop_pages(&file, location.offset(), HEADER_MAX as u64 + record::room(location.len));
             read_record(&file, id, location, 0, location.len)
         });
         matches!(read, Ok(Ok(_))) || self.location(id) != Some(location)

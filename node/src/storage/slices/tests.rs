@@ -389,3 +389,19 @@ fn a_full_disk_leaves_the_segment_as_it_was() {
     assert_eq!((report.slices, report.cut, report.damaged), (2, vec![], vec![]));
     assert_eq!(whole(&store, id(3)).unwrap(), data(3, 6000));
 }
+
+#[test]
+fn an_uncached_slice_is_read_from_the_disk() {
+    // The temporary folder may lie in memory, and the build folder does not.
+    let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+    let (store, _) = open(dir.path());
+    let read_from_disk = || -> u64 {
+        let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
+    };
+    store.put(id(1), &summed(1, UNCACHED_MIN as usize)).unwrap();
+    store.uncache(id(1));
+    let before = read_from_disk();
+    assert_eq!(whole(&store, id(1)).unwrap(), data(1, UNCACHED_MIN as usize));
+    assert!(read_from_disk() - before >= u64::from(UNCACHED_MIN / 2));
+}
