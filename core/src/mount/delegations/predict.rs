@@ -111,6 +111,8 @@ impl Store for State<'_> {
             Key::Slice(_) => Ok(None),
             // An object with broken locks is not delegated, and the locks of a delegated one cannot be broken.
             Key::LocksBroken(..) => Ok(None),
+            // The locks of an orphan are freed with it.
+            Key::Locks(ino) => self.get(&Key::Inode(*ino)).and_then(|_| self.records.get(key)),
             Key::Inode(ino) if self.made == Some(*ino) => Ok(None),
             key => match self.records.get(key)? {
                 // An orphan may be freed before the change arrives.
@@ -129,5 +131,66 @@ impl Store for State<'_> {
             return Ok([whole].into_iter().filter(|(key, _)| (from..to).contains(&key)).take(max).collect());
         }
         self.records.range(from, to, max)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::locks::{FileLocks, LockKind};
+    use crate::meta::ops::{Lock, Unlock};
+    use crate::meta::testing::World;
+
+    const FILE: Ino = Ino(2);
+    const UNLOCK: Unlock = Unlock { ino: FILE, owner: 1, kind: LockKind::Flock, start: 0, end: u64::MAX };
+
+    fn lock(owner: u64, ticket: Option<u64>) -> Lock {
+        Lock { ino: FILE, owner, kind: LockKind::Flock, pid: 1, start: 0, end: u64::MAX, exclusive: true, ticket }
+    }
+
+    /// Returns the answer if the mount decides the operation, and keeps its changes.
+    fn decide(records: &mut Records, op: impl Into<Op>) -> Option<Answer> {
+        let by = (Some(SessionId(1)), &Cred::ROOT);
+        let Outcome::Change(change) = predict(records, by, &op.into(), Stamp::default(), None) else { return None };
+        records.keep(change.records, 0);
+        Some(change.answer)
+    }
+
+    /// Returns the records of a file that the first owner has locked.
+    fn locked() -> Records {
+        let (mut world, mut records) = (World::new(), Records::default());
+        assert_eq!(world.file("file"), FILE);
+        records.keep([(Key::Inode(FILE), world.store.get(&Key::Inode(FILE)).unwrap())], 0);
+        assert_eq!(decide(&mut records, lock(1, None)), None, "the locks are not known");
+        records.keep_locks(FILE, FileLocks::default(), 0);
+        assert_eq!(decide(&mut records, lock(1, None)), Some(Answer::Done));
+        records
+    }
+
+    #[test]
+    fn the_mount_grants_and_refuses_locks_but_queues_none() {
+        let mut records = locked();
+        assert!(matches!(decide(&mut records, lock(2, None)), Some(Answer::LockedBy(Some(_)))));
+        assert_eq!(decide(&mut records, lock(2, Some(7))), None);
+        assert_eq!(decide(&mut records, UNLOCK), Some(Answer::Done));
+        assert_eq!(decide(&mut records, lock(2, Some(7))), Some(Answer::Done));
+    }
+
+    #[test]
+    fn the_nodes_decide_about_the_locks_of_an_orphan() {
+        let mut records = locked();
+        let orphan = Inode { nlink: 0, ..records.inode(FILE).unwrap().clone() };
+        records.keep([(Key::Inode(FILE), Some(Value::Inode(orphan)))], 0);
+        assert_eq!(decide(&mut records, UNLOCK), None);
+    }
+
+    #[test]
+    fn the_locks_in_a_reply_do_not_count_if_a_later_command_changes_them() {
+        let mut records = locked();
+        records.pinned.insert(FILE);
+        records.forget_locks(FILE);
+        records.keep_locks(FILE, FileLocks::default(), 0);
+        records.unpin(FILE);
+        assert_eq!(decide(&mut records, lock(2, None)), None);
     }
 }
