@@ -142,8 +142,9 @@ impl MountMachine {
         }
         self.journal.flush_if_due(now);
         while let Some(entry) = self.journal.next(|weight| self.session.commands().has_room(weight)) {
-            if entry.call != JOURNAL && self.calls.get(entry.call).is_none() {
-                // The call has given up meanwhile.
+            let has_given_up = entry.call != JOURNAL && self.calls.get(entry.call).is_none();
+            // Nobody would repeat the release of a lock.
+            if has_given_up && !matches!(entry.op, Op::Unlock(_) | Op::CancelLock(_)) {
                 self.delegations.unpin(&entry.op, now);
                 continue;
             }

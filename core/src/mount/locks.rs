@@ -101,6 +101,10 @@ impl Locks {
             let holder = (ino, owner, kind);
             match failed {
                 None => drop(self.holders.insert(holder, Held { through: handle, surely: true })),
+                // The command may still be applied.
+                Some(Errno::ETIMEDOUT) => {
+                    _ = self.holders.entry(holder).or_insert(Held { through: handle, surely: false })
+                }
                 Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| !held.surely) => {
                     self.holders.remove(&holder);
                 }

@@ -314,10 +314,23 @@ impl MountMachine {
 
     /// Ends the wait for a lock. A command that was sent is applied all the same.
     fn interrupt(&mut self, id: CallId) {
-        if self.calls.get(id).is_some_and(Running::waits_for_grant) {
+        let Some(running) = self.calls.get(id) else { return };
+        if running.waits_for_grant() {
             self.session.withdraw_question(id);
             self.go_on(id, Running::interrupted);
+        } else if matches!((&running.call, &running.want), (Call::Lock { .. }, Some(Want::Ask(_)))) {
+            // The call waits until another mount has returned the object.
+            self.session.withdraw_question(id);
+            self.give_up(id, Errno::EINTR);
         }
+    }
+
+    /// Fails a call that is still under way.
+    fn give_up(&mut self, id: CallId, why: Errno) {
+        // If the call still comes into a queue, it must not stay there, nor be given a lock that nobody wants.
+        let withdrawn = self.calls.get(id).and_then(|running| running.call.position_in_queue(id));
+        self.finish(id, Err(why));
+        self.begin_own(withdrawn.into_iter().map(|cancel| Call::Do(cancel.into())).collect());
     }
 
     /// Ends a call that relies on broken locks. The call fails, or stops waiting if it waits for a lock: only the state
@@ -435,6 +448,8 @@ impl MountMachine {
             self.go_on(id, |running| running.restart(now));
         }
         self.session.greet(now, &mut self.out);
+        // An unsent release has to stay ahead of its owner's next lock.
+        self.wake();
     }
 
     /// Notes that an operator broke the locks on this object. The state refuses what was sent already; nothing more is

@@ -47,15 +47,12 @@ impl MountMachine {
         let Some(running) = self.calls.get_mut(id) else { return };
         let slow = self.hearing.lose_patience(running, self.session.is_up(), self.now);
         let (gives_up, waits_for_grant) = (slow.gives_up, running.waits_for_grant());
-        // If the call still comes into the queue, it must not stay there, nor be given a lock that nobody wants.
-        let withdrawn = running.call.position_in_queue(id);
         self.out.push(Output::Slow(slow));
         if gives_up && waits_for_grant {
             // The call takes back its place in the queue first.
             self.interrupt(id);
         } else if gives_up {
-            self.finish(id, Err(Errno::ETIMEDOUT));
-            self.begin_own(withdrawn.into_iter().map(|cancel| Call::Do(cancel.into())).collect());
+            self.give_up(id, Errno::ETIMEDOUT);
         }
     }
 }

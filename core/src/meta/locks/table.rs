@@ -127,7 +127,8 @@ impl FileLocks {
         self.waiting.is_empty() && self.held.iter().all(|lock| lock.by.session == session)
     }
 
-    pub(in crate::meta) fn holders(&self) -> BTreeSet<SessionId> {
+    /// Returns the sessions that hold locks.
+    pub fn holders(&self) -> BTreeSet<SessionId> {
         self.held.iter().map(|lock| lock.by.session).collect()
     }
 }

@@ -363,3 +363,56 @@ fn a_long_wait_for_a_lock_says_who_has_it() {
     s.wait(30_000_000);
     assert_eq!(slow(&mut s).as_deref(), Some("a node that can be reached"), "the last report on the lock is outdated");
 }
+
+#[test]
+fn a_signal_ends_the_wait_for_a_file_that_is_delegated_to_another_mount() {
+    let mut s = Script::connected();
+    let call = s.call(lock(1, true));
+    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Delegated(Ino(5))))]));
+    s.give(Input::Interrupt { call });
+    assert_eq!(s.outcomes(), [(call, Err(Errno::EINTR))]);
+}
+
+#[test]
+fn a_lock_that_timed_out_after_another_thread_closed_the_file_ends_with_the_next_close() {
+    let mut s = Script::connected();
+    s.mount.hearing.patience = Patience { lasts: 3_000_000, soft: true };
+    s.call(lock(1, false));
+    s.call(closes(1));
+    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Delegated(Ino(5)))), (2, Reply::Done(Answer::Done))]));
+    s.wait(3_100_000);
+    s.out.clear();
+    s.call(closes(1));
+    assert!(matches!(s.commands()[..], [Op::Unlock(_)]));
+}
+
+impl Script {
+    /// Returns a mount whose window is full, and the call of a release that waits behind it.
+    fn with_unsent_release() -> (Script, CallId) {
+        let mut s = Script::connected();
+        s.lock(LockKind::Process, 1, Handle(0));
+        (0..SESSION_WINDOW).for_each(|_| _ = s.unlink());
+        let release = s.call(closes(1));
+        assert!(s.commands().iter().all(|op| matches!(op, Op::Unlink(_))));
+        (s, release)
+    }
+}
+
+#[test]
+fn a_release_that_timed_out_is_sent_all_the_same() {
+    let (mut s, release) = Script::with_unsent_release();
+    s.mount.hearing.patience = Patience { lasts: 3_000_000, soft: true };
+    s.wait(3_100_000);
+    assert!(s.outcomes().contains(&(release, Err(Errno::ETIMEDOUT))));
+    s.done(2);
+    assert!(matches!(s.commands()[..], [Op::Unlock(_)]));
+}
+
+#[test]
+fn an_unsent_release_stays_ahead_of_the_next_lock_in_a_new_session() {
+    let (mut s, _) = Script::with_unsent_release();
+    s.gone(1);
+    s.call(lock_of(LockKind::Process, 1, Handle(0)));
+    s.welcome(2);
+    assert!(matches!(s.commands()[..], [Op::Unlock(_), Op::Lock(_)]));
+}
