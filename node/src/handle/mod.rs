@@ -21,6 +21,7 @@ use baton_core::types::{
 use baton_core::view::{Frozen, Reader};
 pub use conn::MountConn;
 pub use jobs::{JobStream, Jobs};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -158,20 +159,45 @@ impl NodeHandle {
     /// Breaks all locks on an object, or only those of one session. Returns the broken locks once the order is
     /// committed.
     pub async fn break_locks(&self, ino: Ino, session: Option<SessionId>) -> Result<Vec<FileLock>, NotBroken> {
-        let deadline = tokio::time::Instant::now() + ORDER_WITHIN;
-        while tokio::time::Instant::now() < deadline {
-            let (tell, told) = oneshot::channel();
-            self.tell(Event::BreakLocks { order: BreakLocks { ino, session, request: drawn() }, tell });
-            let reply = tokio::time::timeout_at(deadline, told).await;
-            match reply.map_err(|_| NotBroken::TooLong)?.map_err(|_| NotBroken::Stopped)?? {
-                Reply::Done(Answer::Broken(locks)) => return Ok(locks),
-                Reply::Done(Answer::Delegated(_)) => tokio::time::sleep(RETURN_WITHIN).await,
-                Reply::Failed(Errno::ESTALE) => return Err(NotBroken::NoSuchObject),
-                Reply::Failed(errno) => return Err(NotBroken::Refused(errno)),
-                Reply::Done(_) | Reply::NeedGroups => return Err(NotBroken::Refused(Errno::EIO)),
-            }
+        tokio::time::timeout(ORDER_WITHIN, self.break_present_locks(ino, session))
+            .await
+            .map_err(|_| NotBroken::TooLong)?
+    }
+
+    /// Breaks the locks of those who hold them now. If a delegation has to return first, the lock may pass on meanwhile,
+    /// and its next holder keeps it.
+    async fn break_present_locks(&self, ino: Ino, only: Option<SessionId>) -> Result<Vec<FileLock>, NotBroken> {
+        let holders = match self.reader().with_state(|state| state.get(&Key::Locks(ino))) {
+            Ok(Some(Value::Locks(locks))) => locks.holders(),
+            Ok(_) => BTreeSet::new(),
+            Err(_) => return Err(NotBroken::Refused(Errno::EIO)),
+        };
+        if let Some(broken) = self.order_break(ino, only).await? {
+            return Ok(broken);
         }
-        Err(NotBroken::TooLong)
+        let mut broken = Vec::new();
+        for holder in holders.into_iter().filter(|holder| only.is_none_or(|only| only == *holder)) {
+            broken.extend(loop {
+                tokio::time::sleep(RETURN_WITHIN).await;
+                if let Some(locks) = self.order_break(ino, Some(holder)).await? {
+                    break locks;
+                }
+            });
+        }
+        Ok(broken)
+    }
+
+    /// Returns the broken locks, or `None` if the object is delegated.
+    async fn order_break(&self, ino: Ino, session: Option<SessionId>) -> Result<Option<Vec<FileLock>>, NotBroken> {
+        let (tell, told) = oneshot::channel();
+        self.tell(Event::BreakLocks { order: BreakLocks { ino, session, request: drawn() }, tell });
+        match told.await.map_err(|_| NotBroken::Stopped)?? {
+            Reply::Done(Answer::Broken(locks)) => Ok(Some(locks)),
+            Reply::Done(Answer::Delegated(_)) => Ok(None),
+            Reply::Failed(Errno::ESTALE) => Err(NotBroken::NoSuchObject),
+            Reply::Failed(errno) => Err(NotBroken::Refused(errno)),
+            Reply::Done(_) | Reply::NeedGroups => Err(NotBroken::Refused(Errno::EIO)),
+        }
     }
 
     /// Changes the list of the cluster's nodes. Once the change is committed, returns the number of the node that was

@@ -120,6 +120,32 @@ fn a_holder_grants_locks_by_itself_and_others_respect_them() {
 }
 
 #[test]
+fn breaking_the_lock_of_a_frozen_holder_spares_the_next_one() {
+    if ran_alone() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let run = |line: &str| sh(Path::new("/"), &format!("{}{line}", with_baton(&cluster.addresses())));
+    let mut theirs = File::create(b.path("file")).unwrap();
+    let (ino, ours) = (theirs.metadata().unwrap().ino(), File::open(a.path("file")).unwrap());
+    flock(&ours, FlockOperation::LockExclusive).unwrap();
+    let waiter = std::thread::spawn(move || {
+        flock(&theirs, FlockOperation::LockExclusive).unwrap();
+        theirs
+    });
+    eventually("the other mount waits", PATIENCE, || {
+        run("baton lock ls --json").contains("\"waiting\":true").then_some(())
+    });
+    drop(held_file(&cluster, &a, "file", OFlags::empty()));
+    // The shell starts first, because a new process closes the inherited files, and would wait for the frozen mount.
+    let pid = a.process().id();
+    run(&format!("trap 'kill -CONT {pid}' EXIT; kill -STOP {pid}; baton lock break {ino}"));
+    theirs = waiter.join().unwrap();
+    theirs.write_all(b"mine").unwrap();
+}
+
+#[test]
 fn changes_outlast_all_nodes_and_an_unmount_waits_for_them() {
     let mut cluster = Cluster::start();
     let mut a = mount(&cluster.addresses(), "fsync");
