@@ -28,8 +28,9 @@ impl Kernel {
     /// are forgotten.
     pub(crate) fn covers(&self, ino: Ino, read: CallId, since: u64, copies: &Copies) -> bool {
         let file = Object::Whole(ino);
-        let is_leaving = self.leaving.get(&file).is_some_and(|leaving| leaving.since <= since && read <= leaving.reads);
-        is_leaving || copies.cache.times(&file).is_some_and(|times| times.since <= since)
+        let leaving = self.leaving.get(&file).filter(|leaving| read <= leaving.reads).and_then(|leaving| leaving.since);
+        let held = copies.cache.times(&file).map(|times| times.since);
+        leaving.into_iter().chain(held).any(|copied| copied <= since)
     }
 
     /// Notes that pages went to the kernel, however the file was opened. The pages stay if the mount has a copy of the

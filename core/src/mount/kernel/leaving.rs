@@ -9,7 +9,8 @@ use crate::types::Object;
 const AGAIN_US: u64 = 5_000;
 
 pub(super) struct Leaving {
-    pub(super) since: u64,
+    /// The beginning of the copy, if the mount had one. A recall may come late, when the node no longer waits for it.
+    pub(super) since: Option<u64>,
     /// The recall is over at `until`, whatever the kernel does, and never before `not_before`.
     pub(super) until: u64,
     pub(super) not_before: u64,

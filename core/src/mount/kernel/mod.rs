@@ -37,7 +37,7 @@ mod parts;
 pub(super) use context::{Context, Programs};
 
 use super::call::CallId;
-use super::copies::{Copies, Held};
+use super::copies::Copies;
 use super::io::Output;
 use super::told::Forget;
 use crate::meta::Fact;
@@ -130,7 +130,8 @@ impl Kernel {
     /// Drops a copy. Returns `true` if the kernel may still know something of the object, or may come to know something
     /// until `comes`. The kernel is to be told to forget it then ([`Self::tell`]), and the object goes back afterwards.
     fn take(&mut self, object: &Object, comes: u64, mount: &mut Context<'_>) -> bool {
-        let held = mount.copies.cache.remove(object).unwrap_or_else(|| Held::known_until(0, mount.now));
+        let held = mount.copies.cache.remove(object);
+        let (since, held) = (held.as_ref().map(|held| held.times.since), held.unwrap_or_default());
         let mut until = held.times.until.max(held.times.sure_until).max(comes);
         let (mut tell_at, mut pages) = (0, 0);
         let tell = match object {
@@ -154,7 +155,7 @@ impl Kernel {
         if until <= mount.now {
             return false;
         }
-        let (since, not_before, names) = (held.times.since, held.times.sure_until, held.names);
+        let (not_before, names) = (held.times.sure_until, held.names);
         let (reads, forgot, own_will) = (mount.programs.calls.last(), false, true);
         let leaving =
             Leaving { since, until, not_before, forgot, tell, tell_at, names: names.clone(), reads, pages, own_will };

@@ -300,3 +300,12 @@ fn pages_of_a_file_that_is_open_for_writing_are_forgotten_when_the_cluster_answe
     assert_eq!(s.forgets_pages(), [page(0)], "while it answers there is no difference");
     s.call(Call::Release(handle));
 }
+
+#[test]
+fn the_recall_of_a_copy_that_the_mount_does_not_have_protects_no_pages() {
+    let mut s = Script::leased(&stat());
+    s.reads(0);
+    s.says(ToMount::Recall(vec![WHOLE]));
+    assert!(!s.returned(), "the kernel has the page yet");
+    assert!(!s.mount.protects_pages(Ino(5)));
+}
