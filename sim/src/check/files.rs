@@ -189,11 +189,12 @@ impl<'h> Model for Files<'h> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::data::whole;
     use super::*;
 
     #[test]
     fn pieces_are_cut_and_put() {
-        let byte = |id, at: usize| crate::check::whole(id, 8)[at];
+        let byte = |id, at: usize| whole(id, 8)[at];
         let file = File::default().put(4, vec![Piece { len: 4, id: 7, at: 0 }]);
         assert_eq!(file.size(), 8);
         let file = file.put(6, vec![Piece { len: 1, id: 9, at: 0 }]);
