@@ -189,12 +189,11 @@ impl<'h> Model for Files<'h> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::data::whole;
     use super::*;
 
     #[test]
     fn pieces_are_cut_and_put() {
-        let byte = |id, at: usize| whole(id, 8)[at];
+        let byte = |id, at| (0..=u8::MAX).find(|byte| are_from(id, at, &[*byte])).unwrap();
         let file = File::default().put(4, vec![Piece { len: 4, id: 7, at: 0 }]);
         assert_eq!(file.size(), 8);
         let file = file.put(6, vec![Piece { len: 1, id: 9, at: 0 }]);
