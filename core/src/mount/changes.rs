@@ -154,7 +154,12 @@ impl MountMachine {
             self.journal.sends(&entry, self.session.commands().next_number());
             self.session.send(entry.call, self.copies.says(), entry.cred, entry.op, now, &mut self.out);
         }
-        self.journal.upload(self.delegations.lease.has_rules, || self.calls.next_slice(session), now, &mut self.out);
+        self.journal.upload(
+            self.delegations.lease.terms.has_rules,
+            || self.calls.next_slice(session),
+            now,
+            &mut self.out,
+        );
     }
 
     pub(super) fn replied(&mut self, replies: Vec<(u64, Reply)>) {

@@ -13,8 +13,7 @@ const LAG_NS: i128 = 1_000_000_000;
 #[derive(Default)]
 pub(crate) struct Lease {
     pub(crate) until: u64,
-    pub(crate) has_rules: bool,
-    pub(super) has_locks: bool,
+    pub(crate) terms: Terms,
     asked: u64,
     is_asking: bool,
     /// The cluster's date when this mount's clock showed 0, and the newest timestamp, in nanoseconds.
@@ -34,7 +33,7 @@ impl Lease {
 
     pub(crate) fn came(&mut self, terms: Terms, now: u64) {
         (self.until, self.is_asking) = (lease_end(self.asked, terms.lasts), false);
-        (self.has_rules, self.has_locks) = (terms.has_rules, terms.has_locks);
+        self.terms = terms;
         self.began = terms.date.as_nanos() - i128::from(now) * 1_000;
     }
 

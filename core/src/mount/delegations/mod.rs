@@ -143,7 +143,7 @@ impl Delegations {
 
     /// Notes that this mount has made an object, which has no locks yet.
     pub(super) fn has_made(&mut self, made: Option<Ino>, now: u64) {
-        if let Some(made) = made.filter(|_| self.lease.has_locks) {
+        if let Some(made) = made.filter(|_| self.lease.terms.has_locks) {
             self.records.keep_locks(made, FileLocks::default(), now);
         }
     }
