@@ -5,8 +5,13 @@ use baton_core::types::Name;
 
 /// The number of names for ordinary files and folders, which are numbered from 0.
 pub(crate) const NAMES: usize = 6;
-/// The name of the file that is only appended to. The names after it are the home directories of the mounts.
+/// The name of the file that is only appended to.
 pub(crate) const LOG: NameId = 100;
+
+/// Returns the name of a mount's home directory.
+pub(crate) const fn home_of(mount: usize) -> NameId {
+    LOG + 1 + mount as NameId
+}
 
 pub(crate) fn name_of(id: NameId) -> Name {
     let text = if id == LOG { "log".to_string() } else { format!("n{id}") };

@@ -7,7 +7,7 @@ use super::shell::Shell;
 use crate::check::{Act, Saw};
 use crate::kernel::directories::{is_being_changed, is_locked, keeps_from_forgetting};
 use crate::kernel::{Kernel, Notice, Outcome, PageRead, PageReply};
-use crate::names::LOG;
+use crate::names::{LOG, home_of};
 use crate::planted::Planted;
 use crate::programs::{Held, Pending, Process, as_fcntl, call_of, is_for_anyone, look_at, saw};
 use crate::scene::{Event, Fault, Scene};
@@ -382,7 +382,9 @@ impl Computer {
         }
         match (act, &saw) {
             (Act::Create { name: LOG, .. }, Saw::Object(ino)) => scene.evidence.history.log = Some(*ino),
-            (Act::Lookup { name, .. }, Saw::Object(ino)) if *name == LOG + 1 => scene.evidence.first_home = Some(*ino),
+            (Act::Lookup { name, .. }, Saw::Object(ino)) if *name == home_of(0) => {
+                scene.evidence.first_home = Some(*ino)
+            }
             _ => {}
         }
         scene.evidence.history.end(entry, scene.now, saw);

@@ -125,8 +125,7 @@ impl Mistakes {
                 overtake(commands, |earlier, later| matches!(earlier, Op::Write(_)) && !later.names().is_empty())
             }
             Planted::LocksStayAtMount => {
-                let is_lock = |op: &Op| matches!(op, Op::Replay(replay) if replay.op.changes_locks_of().is_some());
-                for command in commands.iter_mut().filter(|command| is_lock(&command.op)) {
+                for command in commands.iter_mut().filter(|command| is_replayed_lock(&command.op)) {
                     command.op = Return { dirs: Vec::new(), others: Vec::new() }.into();
                 }
             }
@@ -209,4 +208,9 @@ impl Twice {
         let kept = replies.iter().filter(|(n, _)| *n != doubled + 1);
         ToMount::Replies(kept.map(|(n, reply)| (own(*n), reply.clone())).collect())
     }
+}
+
+/// Whether a mount has taken or released a lock by itself, and tells the nodes with this operation.
+pub(super) fn is_replayed_lock(op: &Op) -> bool {
+    matches!(op, Op::Replay(replay) if replay.op.changes_locks_of().is_some())
 }

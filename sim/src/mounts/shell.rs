@@ -1,10 +1,9 @@
 //! A double of a mount's shell. Its stream to a node breaks now and then, and is opened again to any node.
 
-use super::mistakes::{Heard, Mistakes};
+use super::mistakes::{Heard, Mistakes, is_replayed_lock};
 use crate::clock::Clock;
 use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
-use baton_core::meta::Op;
 use baton_core::mount::{Caching, Config, Durable, Forget, Input, MountMachine, Output, Patience};
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::SessionId;
@@ -124,7 +123,7 @@ impl Shell {
         let Some(stream) = self.stream else { return };
         if let ToNode::Commands(commands) = &message {
             for command in commands {
-                if matches!(&command.op, Op::Replay(replay) if replay.op.changes_locks_of().is_some()) {
+                if is_replayed_lock(&command.op) {
                     // This is no change of the tree, and ends with the session anyway.
                     scene.count("lock decided by a mount");
                 } else {

@@ -3,7 +3,7 @@
 use super::process::{Held, Process};
 use crate::check::{Act, LockId, NameId};
 use crate::kernel::{PAGE, PageRead};
-use crate::names::{LOG, NAMES};
+use crate::names::{NAMES, home_of};
 use crate::rng::Rng;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::RenameHow;
@@ -32,7 +32,7 @@ impl Process {
     /// Chooses the next act in the mount's home directory, where delegations last and journals grow.
     pub(crate) fn next_act_at_home(&mut self, rng: &mut Rng, mount: usize) -> (Act, Option<Held>) {
         if self.home.is_empty() && self.script.is_empty() {
-            let (dir, name) = (Ino::ROOT, LOG + 1 + mount as NameId);
+            let (dir, name) = (Ino::ROOT, home_of(mount));
             self.script.extend([Act::Mkdir { dir, name }, Act::Lookup { dir, name }]);
         }
         let locks_here = self.lockable == self.home.first().copied();
