@@ -149,7 +149,7 @@ impl Counts {
 
 /// Returns the file or folder that an operation works on, and the bytes that it writes.
 fn target(op: &Op) -> (Option<Ino>, u64) {
-    match op {
+    match op.plain() {
         Op::Write(Write { ino, data: WriteData::Inline(bytes), .. }) => (Some(*ino), bytes.len() as u64),
         Op::Write(Write { ino, data: WriteData::Slice(slice), .. }) => (Some(*ino), slice.len.into()),
         Op::CreateWhole(create) => (Some(create.dir), create.data.len() as u64),
