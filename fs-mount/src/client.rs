@@ -29,6 +29,8 @@ use tracing::Span;
 const TICK: Duration = Duration::from_millis(100);
 /// The tick while the machine waits for the kernel to forget something.
 const SHORT_TICK: Duration = Duration::from_millis(10);
+/// The time for which a mount that ends waits for the return of its delegations.
+const RETURN_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
@@ -119,19 +121,26 @@ impl Client {
         self.lock().set_durable(durable);
     }
 
-    /// Stops working ahead, sends all changes, and returns all delegations. Returns `false` if that took too long, or
-    /// if changes were ever lost.
+    /// Stops working ahead, sends all changes, and returns all delegations. Returns `false` if the changes took too
+    /// long, or if any were ever lost.
     pub fn settle(&self, patience: Duration) -> bool {
-        let began = Instant::now();
         self.set_durable(Durable::Op);
-        while !self.lock().is_settled() {
+        let is_saved = self.wait_until(|machine| !machine.has_unsaved_changes(), patience);
+        // The delegations end with the session anyway. Their return only spares other mounts a wait.
+        self.wait_until(MountMachine::is_settled, RETURN_WITHIN);
+        is_saved && !self.has_lost.load(Ordering::SeqCst)
+    }
+
+    fn wait_until(&self, is_done: impl Fn(&MountMachine) -> bool, patience: Duration) -> bool {
+        let began = Instant::now();
+        while !is_done(&self.lock()) {
             if began.elapsed() >= patience {
                 return false;
             }
             self.hurry();
             std::thread::sleep(SHORT_TICK);
         }
-        !self.has_lost.load(Ordering::SeqCst)
+        true
     }
 
     /// Sets the supplementary groups of all callers, for callers on another computer. Call this once, before the first

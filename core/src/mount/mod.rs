@@ -123,7 +123,12 @@ impl MountMachine {
         self.delegations.durable
     }
 
-    /// Whether the nodes have all changes, and nothing is delegated. The mount can then end without harm.
+    /// Whether the end of the mount would lose changes that it has made ahead.
+    pub fn has_unsaved_changes(&self) -> bool {
+        self.journal.has_changes()
+    }
+
+    /// Whether the nodes have all changes, and nothing is delegated. Nobody then waits for the mount if it ends.
     pub fn is_settled(&self) -> bool {
         self.journal.is_applied() && self.delegations.are_none()
     }

@@ -203,6 +203,11 @@ impl Journal {
         self.last_own <= self.applied
     }
 
+    /// Whether the state lacks a change that a program has made. Locks and the commands about delegations do not count.
+    pub(super) fn has_changes(&self) -> bool {
+        self.changed.values().any(|position| *position > self.applied)
+    }
+
     /// Has a call wait until the changes of an object are applied, or all changes. Returns `false` if they are.
     pub(super) fn wait(&mut self, call: CallId, of: Option<Ino>) -> bool {
         let position = of.map_or(self.last_own, |ino| self.changed.get(&ino).copied().unwrap_or(0));

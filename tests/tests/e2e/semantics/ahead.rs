@@ -5,9 +5,9 @@ use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, SmallDisk, catch, eventually, folder, go_first, number_from_env, ran_alone, sh, sized,
     with_baton,
 };
-use rustix::fs::{FlockOperation, OFlags, flock};
+use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
-use rustix::process::Signal;
+use rustix::process::{FlockType, Signal, fcntl_getlk};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -120,6 +120,20 @@ fn a_holder_grants_locks_by_itself_and_others_respect_them() {
 }
 
 #[test]
+fn f_getlk_on_another_mount_finds_a_lock_that_the_holder_has_granted() {
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let theirs = File::create(b.path("file")).unwrap();
+    let file = held_file(&cluster, &a, "file", OFlags::empty());
+    // The holder sends the first of these changes at once, and gathers the others.
+    for operation in [FlockOperation::LockExclusive, FlockOperation::Unlock, FlockOperation::LockExclusive] {
+        fcntl_lock(&file, operation).unwrap();
+    }
+    let found = fcntl_getlk(&theirs, &FlockType::ReadLock.into()).unwrap();
+    assert_eq!(found.map(|lock| lock.typ), Some(FlockType::WriteLock));
+}
+
+#[test]
 fn breaking_the_lock_of_a_frozen_holder_spares_the_next_one() {
     if ran_alone() {
         return;
@@ -159,6 +173,16 @@ fn changes_outlast_all_nodes_and_an_unmount_waits_for_them() {
     });
     assert!(a.process().wait_for_end(PATIENCE).success(), "{}", a.process().said());
     assert_eq!(sh(cluster.mount().dir(), "tr -d . < file | wc -c"), "300000\n");
+}
+
+#[test]
+fn a_holder_whose_changes_are_synced_ends_without_nodes_and_reports_no_loss() {
+    let mut cluster = Cluster::start();
+    let mut a = mount(&cluster.addresses(), "fsync");
+    drop(held_file(&cluster, &a, "file", OFlags::empty()));
+    cluster.kill_all();
+    a.process().signal(Signal::TERM);
+    assert!(a.process().wait_for_end(PATIENCE).success(), "{}", a.process().said());
 }
 
 #[test]
