@@ -100,7 +100,7 @@ impl Mount {
     fn begin_in(holder: Option<u32>, addresses: Option<&str>, more: &[&str]) -> Mount {
         let at = Mountpoint::new();
         let mut command = baton_in(holder);
-        // `BATON_DURABLE=fsync` has the mounts of all tests work ahead.
+        // `BATON_DURABLE=op` keeps the mounts of the tests from working ahead.
         let durable = std::env::var("BATON_DURABLE").map(|when| format!("-odurable={when}"));
         command.arg("mount").args(addresses).arg(&at.0).args(durable).args(more);
         command.env("BATON_LOG", "info").env_remove("BATON_CLUSTER");
@@ -124,6 +124,11 @@ impl Mount {
         let folder = self.path(name);
         std::fs::create_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
         folder
+    }
+
+    /// Waits until the nodes have all changes of the mount.
+    pub fn sync(&self) {
+        std::fs::File::open(self.dir()).and_then(|root| root.sync_all()).expect("the mount is synced");
     }
 
     pub fn process(&mut self) -> &mut Process {

@@ -1,7 +1,7 @@
 //! A client that sends whatever the test wants. It always claims to be root, unless it is told another user.
 
 use super::site::SOON;
-use baton_core::meta::ops::{ReadLayout, Write, WriteAt, WriteData};
+use baton_core::meta::ops::{GetAttr, ReadLayout, Write, WriteAt, WriteData};
 use baton_core::meta::{Answer, Op, PieceSource, Query};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
 use baton_core::types::{Cred, Errno, Ino, Name, SessionId, SliceId};
@@ -151,12 +151,16 @@ impl Hostile {
 
     pub(super) fn act(&mut self, op: impl Into<Op>) -> Result<Answer, Errno> {
         self.commands += 1;
-        let (session, number, cred) = (self.session, self.commands, self.claims.clone());
-        let command = Command { session, number, acked: number - 1, cred, op: op.into() };
-        outcome(self.exchange(ToNode::Commands(vec![command]), |message| match message {
+        let (session, number, cred, op) = (self.session, self.commands, self.claims.clone(), op.into());
+        let command = Command { session, number, acked: number - 1, cred, op: op.clone() };
+        let reply = self.exchange(ToNode::Commands(vec![command]), |message| match message {
             ToMount::Replies(replies) => replies.into_iter().find(|reply| reply.0 == number).map(|reply| reply.1),
             _ => None,
-        })?)
+        })?;
+        let Reply::Done(Answer::Delegated(ino)) = reply else { return outcome(reply) };
+        // Like a real mount, this one asks a question that waits for the holder, and tries again.
+        let _any_answer = self.ask(GetAttr { ino });
+        self.act(op)
     }
 
     /// Returns the request for the first bytes of a long file.

@@ -67,6 +67,7 @@ impl Contents {
         for (number, bytes) in files.iter().enumerate() {
             std::fs::write(mount.path(&format!("file-{number}")), bytes).unwrap();
         }
+        mount.sync();
         Contents { files }
     }
 

@@ -3,7 +3,7 @@
 
 use baton_tests::harness::load::Stops;
 use baton_tests::harness::{
-    Cluster, Mount, Place, baton, folder, go_first, number_from_env, ran_alone, sh, sh_within, sized,
+    Cluster, Mount, Place, baton, eventually, folder, go_first, number_from_env, ran_alone, sh, sh_within, sized,
 };
 use rustix::process::Signal;
 use std::collections::BTreeSet;
@@ -510,10 +510,9 @@ pub(super) fn sum_without(page: &str, metric: &str, kinds: &[&str]) -> u64 {
 fn cached_answers_cost_no_message() {
     let cluster = Cluster::start();
     let a = Mount::start_with(&cluster.addresses(), &["--metrics", "127.0.0.1:0"]);
-    let dir = a.folder("d");
-    for i in 0..20 {
-        fs::write(dir.join(format!("f{i}")), "some content").unwrap();
-    }
+    // The maker of the files holds them, and asks for the lease on its delegations.
+    let (maker, dir) = (cluster.mount(), a.path("d"));
+    sh(maker.dir(), "mkdir d; for i in $(seq 20); do printf 'some content' > d/f$i; done");
     // Files that were just changed are not cached for a while.
     thread::sleep(Duration::from_millis(1_200));
     let sent = || sum_without(&a.metrics(), "baton_mount_messages_sent_total", &["renew", "alive"]);
@@ -538,7 +537,7 @@ fn cached_answers_cost_no_message() {
     let costs_nothing = (0..4).any(|_| {
         get_to_know(&dir);
         let before = sent();
-        assert!(before > 20, "{}", a.metrics());
+        assert!(before > 0, "{}", a.metrics());
         let (rounds, sent) = (look_for_a_while(), sent() - before);
         costs.push((rounds, sent));
         rounds > 30 && sent == 0
@@ -675,12 +674,16 @@ fn mounts_of_one_region_share_what_they_know_without_a_round_trip() {
     let way = Duration::from_millis(50);
     let (mut cluster, far) = Cluster::start_apart(way);
     cluster.lead_from(&[1, 2]);
-    let (one, other) = (Mount::start(cluster.address(3)), Mount::start(cluster.address(3)));
+    let [one, other] = [(); 2].map(|()| Mount::start_with(cluster.address(3), &["--metrics", "127.0.0.1:0"]));
     drop(far);
     let dir = one.folder("d");
     for i in 0..10 {
         fs::write(dir.join(format!("f{i}")), "content").unwrap();
     }
+    // Only the leader recalls a delegation, so the test begins when the files have been returned for disuse.
+    eventually("nothing is delegated", Duration::from_secs(60), || {
+        (sum_without(&one.metrics(), "baton_mount_delegated", &[]) == 0).then_some(())
+    });
     thread::sleep(Duration::from_secs(5));
     get_to_know(&dir);
     let look = |mount: &Mount| {
