@@ -22,13 +22,14 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 const NODES: usize = 3;
-/// Places of the network after those of the nodes.
+/// Places of the network after those of the nodes. The mount at `A` works ahead, and the one at `B` does not.
 const A: usize = NODES;
 const B: usize = NODES + 1;
 /// A mount that is killed. Its program works where others do, and everything that it was promised counts.
 const VICTIM: usize = NODES + 2;
 
-/// The faults. None lasts as long as a mount's session lives without its node (10 s), so programs see no error.
+/// The faults. None lasts so long that a mount loses its session, so programs see no error. That takes 10 s, or 2.6 s
+/// for a mount that is silent while others wait for its delegations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     KillNode,
@@ -169,13 +170,21 @@ impl Chaos {
             }
             Fault::CutMount => {
                 let mount = self.dice.below(2);
-                self.cut_for_a_while(|net| (0..NODES).for_each(|node| net.cut(A + mount, node)));
+                (0..NODES).for_each(|node| self.net.cut(A + mount, node));
+                if A + mount == B {
+                    self.wait(1_000, 6_000);
+                } else {
+                    // TCP repeats a packet after 0.2, 0.6, 1.4 and 3 s.
+                    self.wait(300, 1_200);
+                }
+                self.net.heal();
                 // Without a message between them, two cuts would be one that lasts too long.
                 std::fs::write(self.mounts[mount].path("heard"), "again").unwrap();
+                self.mounts[mount].sync();
             }
             Fault::FreezeMount => {
                 let mount = self.dice.below(2);
-                let pause = self.dice.ms(500, 4_000);
+                let pause = self.dice.ms(500, if A + mount == B { 4_000 } else { 1_800 });
                 self.recorders.while_stopped(mount, &mut self.mounts[mount], || std::thread::sleep(pause));
             }
             Fault::KillMountAndLeader => {
@@ -269,12 +278,12 @@ fn every_promised_result_outlives_everything_that_goes_wrong() {
     let folders = [folder("node"), folder("node"), disk.path().join("node")];
     let cluster = Cluster::start_on(&net, &folders, &clocks);
     let addresses = cluster.addresses();
-    let mounts = [Mount::start_at(&net, A, &addresses), Mount::start_at(&net, B, &addresses)];
+    let mounts = [Mount::start_at(&net, A, &addresses), Mount::start_at_with(&net, B, &addresses, &["-odurable=op"])];
     let seed = number_from_env("BATON_CHAOS_SEED", 1);
     let runs_for = Duration::from_secs(number_from_env("BATON_CHAOS_SECONDS", sized(15, 30)));
     let loads: [PathBuf; 2] = [mounts[0].folder("load"), mounts[1].path("load")];
     let counters = [mounts[0].path("counter"), mounts[1].path("counter")];
-    let (git, db) = (mounts[0].folder("git"), mounts[1].folder("db"));
+    let (git, db) = (mounts[0].folder("git"), mounts[0].folder("db"));
     let has_git = program("git").is_some();
     let has_sqlite = program("sqlite3").is_some();
     if has_git {
