@@ -98,7 +98,7 @@ fn calm(world: &mut World) {
         let waiting = world.who_waits();
         return world.scene.fail(format!("reading everything never ends in the calm: {waiting}"));
     }
-    let deadline = world.scene.now + CALM_US;
+    let deadline = world.scene.now + world.nodes.time_to_find_damage() + CALM_US;
     loop {
         let step = world.scene.now + 1_000_000;
         world.run_until(step, |_| false);

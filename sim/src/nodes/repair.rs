@@ -11,8 +11,16 @@ use baton_core::upkeep::{Made, Replication};
 
 /// The number of slices that are read back in each walk, to find damage.
 const SCRUB: usize = 4;
+/// The longest time from one walk to the next.
+pub(super) const WALK_WITHIN_US: u64 = 4_000_000;
 
 impl Nodes {
+    /// Returns the time in which the nodes with damaged slices read back all that they keep.
+    pub(crate) fn time_to_find_damage(&self) -> u64 {
+        let damaged = self.all.iter().map(|node| &node.disk.slices).filter(|slices| slices.is_any_damaged());
+        damaged.map(|slices| slices.ids().count().div_ceil(SCRUB) as u64 * WALK_WITHIN_US).max().unwrap_or(0)
+    }
+
     pub(super) fn repair(&mut self, scene: &mut Scene, node: usize) {
         let Some(reader) = self.all[node].reader() else { return };
         let (now, incarnation) = (scene.now, self.all[node].incarnation);

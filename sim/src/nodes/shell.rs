@@ -1,6 +1,7 @@
 //! A double of the nodes' shell: it steps the machines, carries out their outputs, and passes on their messages.
 
 use super::Nodes;
+use super::repair::WALK_WITHIN_US;
 use crate::planted::Planted;
 use crate::scene::{Address, Event, Fault, Incarnation, Scene};
 use baton_core::limits::{OPERATION_KEYS_MAX, STEP_KEYS_MAX};
@@ -161,7 +162,7 @@ impl Nodes {
         if self.all[node].is_still(incarnation) {
             self.all[node].checkpoint(scene);
             self.repair(scene, node);
-            let next = scene.rng.range(500_000, 4_000_000);
+            let next = scene.rng.range(500_000, WALK_WITHIN_US);
             scene.after(next, Event::Checkpoint(node, incarnation));
         }
     }
