@@ -155,7 +155,8 @@ impl Kernel {
             return PageReply::Done(self.pages.filled(read, outcome));
         }
         self.hear(&Act::Stat { ino: read.ino }, since, &outcome, valid);
-        match self.pages.shown(read) {
+        let is_dropped = self.forgot_since(read.ino, since);
+        match if is_dropped { self.pages.shown_uncut(read) } else { self.pages.shown(read) } {
             // Another process is reading the page, and this one would wait for the same bytes.
             _ if self.pages.is_being_read(read) => {
                 let call = Call::Read { ino: read.ino, offset: read.offset, len: read.len as u32, pages: false };

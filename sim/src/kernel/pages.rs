@@ -107,8 +107,18 @@ impl Pages {
 
     /// Returns the bytes that a program gets, if the page is there.
     pub(crate) fn shown(&self, read: PageRead) -> Option<Bytes> {
-        let size = self.seen.get(&read.ino).map_or(0, |(size, _)| *size);
-        Some(read.shows(self.pages.get(&(read.ino, read.number()))?.as_ref()?, size))
+        Some(read.shows(self.pages.get(&(read.ino, read.number()))?.as_ref()?, self.size(read.ino)))
+    }
+
+    /// Returns the bytes that a program gets after the kernel has dropped an answer about the file's size. The real kernel
+    /// would cut them at the last size that it heard of (docs/semantics), so only the page itself is judged.
+    pub(super) fn shown_uncut(&self, read: PageRead) -> Option<Bytes> {
+        let page = self.pages.get(&(read.ino, read.number()))?.as_ref()?;
+        Some(read.shows(page, self.size(read.ino).max(read.number() * PAGE + page.len() as u64)))
+    }
+
+    fn size(&self, ino: Ino) -> u64 {
+        self.seen.get(&ino).map_or(0, |(size, _)| *size)
     }
 
     /// Locks a page, and returns the call with which the kernel reads it.
