@@ -91,13 +91,7 @@ fn calm(world: &mut World) {
         auditor.kill(&mut world.scene);
         auditor.start(&mut world.scene);
     }
-    auditor.start_audit(&mut world.scene);
-    let deadline = world.scene.now + CALM_US;
-    world.run_until(deadline, World::is_idle);
-    if !world.is_idle() {
-        let waiting = world.who_waits();
-        return world.scene.fail(format!("reading everything never ends in the calm: {waiting}"));
-    }
+    audit(world, at);
     let deadline = world.scene.now + world.nodes.time_to_find_damage() + CALM_US;
     loop {
         let step = world.scene.now + 1_000_000;
@@ -114,5 +108,21 @@ fn calm(world: &mut World) {
             }
             Err(Unsettled::NotYet(_)) => {}
         }
+    }
+}
+
+/// Has a mount read everything. It reads again if its session ended so late that the checkers would skip these reads.
+fn audit(world: &mut World, mount: usize) {
+    let began = world.scene.now;
+    let auditor = world.mounts[mount].start_audit(&mut world.scene);
+    world.run_until(began + CALM_US, World::is_idle);
+    if !world.is_idle() {
+        let waiting = world.who_waits();
+        return world.scene.fail(format!("reading everything never ends in the calm: {waiting}"));
+    }
+    let skipped_until = world.scene.evidence.journals.losses_are_seen_until(auditor);
+    if began <= skipped_until {
+        world.run_until(skipped_until + 1, |_| false);
+        audit(world, mount);
     }
 }

@@ -408,10 +408,11 @@ impl Computer {
         }
     }
 
-    /// Makes one process read everything there is.
-    pub(super) fn start_audit(&mut self, scene: &mut Scene, shell: &Shell) {
+    /// Makes one process read everything there is. Returns its number in the history.
+    pub(super) fn start_audit(&mut self, scene: &mut Scene, shell: &Shell) -> u64 {
         self.processes[0].start_audit();
         scene.after(1, Event::Process(self.mount, shell.incarnation(), 0));
+        self.processes[0].client
     }
 
     /// Whether every process has finished its work.

@@ -225,9 +225,9 @@ impl Mount {
         self.computer.wake_processes(scene, &self.shell);
     }
 
-    /// Makes one process read everything there is.
-    pub(crate) fn start_audit(&mut self, scene: &mut Scene) {
-        self.computer.start_audit(scene, &self.shell);
+    /// Makes one process read everything there is. Returns its number in the history.
+    pub(crate) fn start_audit(&mut self, scene: &mut Scene) -> u64 {
+        self.computer.start_audit(scene, &self.shell)
     }
 
     /// Whether every living process has finished its work.

@@ -34,6 +34,13 @@ impl Journal {
         self.synced = self.synced.max(changes);
         self.commands.values().sum::<usize>() >= changes
     }
+
+    /// If the session has lost changes, returns the number of the applied ones, and the end of its last lease.
+    fn loss(&self) -> Option<(usize, u64)> {
+        let (ended, last) = self.end?;
+        let applied = self.commands.range(..=last).map(|(_, changes)| changes).sum();
+        (applied < self.changes.len()).then_some((applied, ended + DELEGATION_LEASE_US))
+    }
 }
 
 impl Journals {
@@ -47,18 +54,22 @@ impl Journals {
         }
     }
 
+    /// Returns the time until which this program may see changes that were lost.
+    pub(crate) fn losses_are_seen_until(&self, client: u64) -> u64 {
+        let of_its_mount = self.0.values().filter(|journal| journal.clients.contains(&client));
+        of_its_mount.filter_map(Journal::loss).map(|(_, over)| over).max().unwrap_or(0)
+    }
+
     /// Takes the lost changes out of the history, and returns their number.
     pub(crate) fn take_out_losses(&self, history: &mut History) -> Result<u64, String> {
         let (mut void, mut count) = (BTreeSet::new(), 0);
         for (session, journal) in &self.0 {
-            let Some((ended, last)) = journal.end else { continue };
-            let applied: usize = journal.commands.range(..=last).map(|(_, changes)| changes).sum();
-            let lost @ [first, ..] = &journal.changes[applied..] else { continue };
-            let first = &history.records[*first];
+            let Some((applied, over)) = journal.loss() else { continue };
+            let lost = &journal.changes[applied..];
+            let first = &history.records[lost[0]];
             if applied < journal.synced {
                 return Err(format!("session {session} has lost a change that was synced: {first}"));
             }
-            let over = ended + DELEGATION_LEASE_US;
             if let Some(late) = lost.iter().map(|at| &history.records[*at]).find(|change| change.began > over) {
                 return Err(format!("session {session} has worked ahead after its lease: {late}"));
             }
