@@ -156,7 +156,8 @@ impl Kernel {
         }
         self.hear(&Act::Stat { ino: read.ino }, since, &outcome, valid);
         let is_dropped = self.forgot_since(read.ino, since);
-        match if is_dropped { self.pages.shown_uncut(read) } else { self.pages.shown(read) } {
+        let shown = if is_dropped { self.pages.shown_uncut(read) } else { self.pages.shown(read) };
+        match shown {
             // Another process is reading the page, and this one would wait for the same bytes.
             _ if self.pages.is_being_read(read) => {
                 let call = Call::Read { ino: read.ino, offset: read.offset, len: read.len as u32, pages: false };
