@@ -52,8 +52,8 @@ pub(crate) struct Mount {
     /// Mount options, separated by commas: allow_other, nonempty, ro, suid, dev; timeout=SECONDS (30) and hard or soft:
     /// after this time without an answer, a soft mount gives its programs ETIMEDOUT; a hard one (the default) logs that
     /// and waits on; wait=SECONDS (15) for the first answer; noexec; cache=SIZE (256M) of memory for names,
-    /// attributes and data; secret=FILE, key=FILE, plaintext; durable=op|close|fsync: every change waits for the
-    /// disks (the default), or the mount works ahead and only close and fsync wait, or only fsync; parallel_writes:
+    /// attributes and data; secret=FILE, key=FILE, plaintext; durable=fsync|close|op: only fsync waits for the
+    /// disks (the default, as on a local disk), or close too, or every change; parallel_writes:
     /// writers to one file do not wait for each other (a program that maps a file while it writes to it may hang)
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<String>,

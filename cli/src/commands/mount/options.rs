@@ -71,7 +71,7 @@ impl Options {
     pub(super) fn parse(options: &[String]) -> Result<Options, Failure> {
         let (mut mount, mut patience, mut wait) = (MountOptions::default(), Patience::default(), 15);
         let (mut keys, mut cache) = (Told::default(), 2 * Caching::default().bytes);
-        let mut durable = Durable::default();
+        let mut durable = Durable::Fsync;
         for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             let seconds = || match value.parse() {

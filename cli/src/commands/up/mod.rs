@@ -54,8 +54,8 @@ pub(crate) struct Up {
     /// Serve the page and /metrics for Prometheus at HOST:PORT, as in 127.0.0.1:7401
     #[arg(long, value_name = "ADDR", default_value = "none")]
     metrics: String,
-    /// The calls that wait for the disks. op: every change. close: close and fsync. fsync: only fsync, as on a local disk
-    #[arg(long, value_name = "op|close|fsync", default_value = "op", value_parser = parse_durable)]
+    /// The calls that wait for the disks. fsync: only fsync, as on a local disk. close: close too. op: every change
+    #[arg(long, value_name = "fsync|close|op", default_value = "fsync", value_parser = parse_durable)]
     durable: Durable,
 }
 
