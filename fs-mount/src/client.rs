@@ -121,14 +121,17 @@ impl Client {
         self.lock().set_durable(durable);
     }
 
-    /// Stops working ahead, sends all changes, and returns all delegations. Returns `false` if the changes took too
-    /// long, or if any were ever lost.
-    pub fn settle(&self, patience: Duration) -> bool {
+    /// Stops working ahead, and waits until no change is left to send. Returns `false` if that takes too long.
+    pub fn drain(&self, patience: Duration) -> bool {
         self.set_durable(Durable::Op);
-        let is_saved = self.wait_until(|machine| !machine.has_unsaved_changes(), patience);
-        // The delegations end with the session anyway. Their return only spares other mounts a wait.
+        self.wait_until(|machine| !machine.has_unsaved_changes(), patience)
+    }
+
+    /// Gives a drained mount a moment to return its delegations, which spares other mounts a wait. Returns whether the
+    /// cluster has every change that was ever made here.
+    pub fn settle(&self) -> bool {
         self.wait_until(MountMachine::is_settled, RETURN_WITHIN);
-        is_saved && !self.has_lost.load(Ordering::SeqCst)
+        !self.lock().has_unsaved_changes() && !self.has_lost.load(Ordering::SeqCst)
     }
 
     fn wait_until(&self, is_done: impl Fn(&MountMachine) -> bool, patience: Duration) -> bool {

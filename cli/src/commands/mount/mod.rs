@@ -1,7 +1,7 @@
 pub(crate) mod helper;
 mod options;
 
-pub(crate) use options::parse_durable;
+pub(crate) use options::{DURABLE, parse_durable};
 
 use super::access::accept;
 use crate::cluster::{Cluster, cannot, is_ready};
@@ -133,7 +133,7 @@ impl Mount {
             serve(&mounted, &client, &tell, &told)
         };
         let outcome = serve_until_end();
-        let left = leave(&client, &mountpoint);
+        let left = leave(&client, &mountpoint, || told.try_iter().any(|is_gone| !is_gone));
         link.close();
         outcome.and(left)
     }
@@ -233,9 +233,23 @@ pub(crate) fn take_away(mounted: &fuse::Mounted, client: &Client) -> Result<(), 
 }
 
 /// Ends the session of a mount that is gone, after its last changes have reached the cluster.
-pub(crate) fn leave(client: &Client, mountpoint: &Path) -> Result<(), Failure> {
+/// `take_signal` returns whether a signal has come that was not taken yet.
+pub(crate) fn leave(client: &Client, mountpoint: &Path, take_signal: impl Fn() -> bool) -> Result<(), Failure> {
+    const SILENTLY: Duration = Duration::from_secs(1);
     const PATIENCE: Duration = Duration::from_secs(30);
-    let is_settled = client.settle(PATIENCE);
+    const LOOK_EVERY: Duration = Duration::from_millis(50);
+    let began = Instant::now();
+    if !client.drain(SILENTLY) {
+        // Only a signal after the warning gives changes up. A terminal that closes may send several at once.
+        while take_signal() {}
+        complain!(
+            "waiting up to {} s for the cluster to confirm the last changes in {}. Ctrl-C or SIGTERM gives them up",
+            PATIENCE.as_secs(),
+            mountpoint.display()
+        );
+        while !client.drain(LOOK_EVERY) && began.elapsed() < PATIENCE && !take_signal() {}
+    }
+    let is_settled = client.settle();
     client.say_goodbye();
     is_settled.then_some(()).ok_or_else(|| {
         Failure::Unreachable(format!(

@@ -33,6 +33,9 @@ const IGNORED: [&str; 19] = [
 const KNOWN: &str = "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, exec, noexec, timeout=SECONDS, hard, soft, wait=SECONDS, \
      cache=SIZE, durable=fsync|close|op, sync, parallel_writes, secret=FILE, key=FILE, plaintext";
 
+/// The default of every mount. The commands about files do not work ahead.
+pub(crate) const DURABLE: Durable = Durable::Fsync;
+
 pub(super) struct Options {
     pub(super) mount: MountOptions,
     /// The time for which programs wait.
@@ -71,7 +74,7 @@ impl Options {
     pub(super) fn parse(options: &[String]) -> Result<Options, Failure> {
         let (mut mount, mut patience, mut wait) = (MountOptions::default(), Patience::default(), 15);
         let (mut keys, mut cache) = (Told::default(), 2 * Caching::default().bytes);
-        let mut durable = Durable::Fsync;
+        let mut durable = DURABLE;
         for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             let seconds = || match value.parse() {

@@ -1,7 +1,7 @@
 mod nodes;
 
 use super::access::invite_first_guest;
-use super::mount::{fuse_threads, leave, parse_durable, take_away};
+use super::mount::{DURABLE, fuse_threads, leave, parse_durable, take_away};
 use super::{bulk_runtime, page};
 use crate::credentials::{self, Told};
 use crate::failure::Failure;
@@ -55,8 +55,9 @@ pub(crate) struct Up {
     #[arg(long, value_name = "ADDR", default_value = "none")]
     metrics: String,
     /// The calls that wait for the disks. fsync: only fsync, as on a local disk. close: close too. op: every change
-    #[arg(long, value_name = "fsync|close|op", default_value = "fsync", value_parser = parse_durable)]
-    durable: Durable,
+    /// [default: fsync]
+    #[arg(long, value_name = "fsync|close|op", value_parser = parse_durable)]
+    durable: Option<Durable>,
 }
 
 struct Mount {
@@ -88,7 +89,7 @@ impl Up {
         let address = sockets::of_up(&data, NodeId(1)).display().to_string();
         let mut mounts = Vec::new();
         for mountpoint in &self.mountpoint {
-            mounts.push(mount(mountpoint, &address, self.durable, &handles, &bulk)?);
+            mounts.push(mount(mountpoint, &address, self.durable.unwrap_or(DURABLE), &handles, &bulk)?);
         }
         let sockets: Vec<_> =
             handles.iter().map(|node| sockets::of_up(&data, node.id()).display().to_string()).collect();
@@ -102,9 +103,10 @@ impl Up {
         page::serve(&cluster, sockets, bulk.handle(), Some(&self.metrics), 0, metrics)?;
         say!("ready");
         let mut outcome = wait(&mounts, &cluster, &tell, &told);
+        let take_signal = || told.try_iter().any(|event| event.is_none());
         for mount in &mounts {
             outcome = outcome.and(take_away(&mount.mounted, &mount.client));
-            outcome = outcome.and(leave(&mount.client, mount.mounted.path()));
+            outcome = outcome.and(leave(&mount.client, mount.mounted.path(), take_signal));
         }
         drop(mounts);
         for node in &cluster {

@@ -1,7 +1,7 @@
 //! A mount that hangs can be ended, and its programs come free.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, Net, folder, sized};
+use baton_tests::harness::{Cluster, Mount, Net, eventually, folder, sized};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
@@ -26,10 +26,14 @@ struct Scene {
 
 impl Scene {
     fn new() -> Option<Scene> {
+        Scene::with(&[])
+    }
+
+    fn with(options: &[&str]) -> Option<Scene> {
         let net = Net::start(NODES + 1)?;
         net.enter();
         let cluster = Cluster::start_on(&net, &[0; NODES].map(|_| folder("node")), &[]);
-        let mount = Mount::start_at(&net, NODES, &cluster.addresses());
+        let mount = Mount::start_at_with(&net, NODES, &cluster.addresses(), options);
         Some(Scene { net, _cluster: cluster, mount })
     }
 
@@ -66,6 +70,14 @@ impl Scene {
     fn ends_by(&mut self, signal: Signal) {
         self.mount.process().signal(signal);
         self.mount.process().wait_for_end(FREE);
+    }
+
+    fn ends_by_repeated(&mut self, signal: Signal) {
+        let process = self.mount.process();
+        eventually("the mount ends", FREE, || {
+            process.signal(signal);
+            (!process.is_running()).then_some(())
+        });
     }
 }
 
@@ -117,13 +129,18 @@ fn maps_and_writes(scene: &Scene) -> Child {
 /// The kernel writes changed pages before it forgets them, and nobody answers such a write.
 #[test]
 fn a_mount_that_hangs_can_be_killed_while_a_program_has_changed_a_mapped_file() {
-    for signal in [Signal::KILL, Signal::TERM] {
-        let Some(mut scene) = Scene::new() else { return };
+    for (signal, durable) in [(Signal::KILL, "fsync"), (Signal::TERM, "op"), (Signal::TERM, "fsync")] {
+        let Some(mut scene) = Scene::with(&["-o", &format!("durable={durable}")]) else { return };
         let mut program = maps_and_writes(&scene);
         // A write of a mapped page that is under way when the mount is cut off does not end (docs/operations).
         std::thread::sleep(LEASE);
         scene.cut_off();
-        scene.ends_by(signal);
+        if (signal, durable) == (Signal::TERM, "fsync") {
+            // The kernel may have written pages just after the cut, and the mount waits for such changes.
+            scene.ends_by_repeated(signal);
+        } else {
+            scene.ends_by(signal);
+        }
         program.kill().unwrap();
         program.wait().unwrap();
     }

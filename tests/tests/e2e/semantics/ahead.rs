@@ -38,6 +38,25 @@ fn signal_all(cluster: &mut Cluster, signal: Signal) {
     cluster.ids().into_iter().for_each(|id| cluster.process(id).signal(signal));
 }
 
+/// Leaves the nodes stopped, and a write of `x`s in the mount's journal: a long write stays there until its slice is
+/// stored. Returns the file that was written, and a second open of it.
+fn stop_nodes_and_write(cluster: &mut Cluster, mount: &Mount) -> [File; 2] {
+    // On a busy machine a lease may run out, and then the write waits.
+    eventually("a write returns while all nodes are stopped", PATIENCE, || {
+        let mut file = held_file(cluster, mount, "file", OFlags::empty());
+        let second = File::open(mount.path("file")).unwrap();
+        signal_all(cluster, Signal::STOP);
+        let writer = std::thread::spawn(move || file.write_all(&[b'x'; 100_000]).map(|()| file));
+        std::thread::sleep(Duration::from_millis(500));
+        if writer.is_finished() {
+            return Some([writer.join().unwrap().unwrap(), second]);
+        }
+        signal_all(cluster, Signal::CONT);
+        writer.join().unwrap().unwrap().set_len(0).unwrap();
+        None
+    })
+}
+
 #[test]
 fn a_tree_is_unpacked_far_from_the_nodes_and_the_other_mount_sees_all_of_it() {
     let (cluster, local) = (Cluster::start(), folder("tree"));
@@ -186,6 +205,23 @@ fn a_holder_whose_changes_are_synced_ends_without_nodes_and_reports_no_loss() {
 }
 
 #[test]
+fn a_mount_says_that_it_waits_for_its_last_changes_and_another_signal_gives_them_up() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let mut a = mount(&cluster.addresses(), "fsync");
+    drop(stop_nodes_and_write(&mut cluster, &a));
+    a.process().signal(Signal::TERM);
+    a.process().wait_for_line("baton: waiting up to 30 s", PATIENCE);
+    assert!(a.process().is_running());
+    a.process().signal(Signal::TERM);
+    assert!(!a.process().wait_for_end(Duration::from_secs(10)).success());
+    assert!(a.process().said().contains("may be lost"));
+}
+
+#[test]
 fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
     if ran_alone() {
         return;
@@ -193,13 +229,7 @@ fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
     go_first();
     let mut cluster = Cluster::start();
     let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
-    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
-    let second = File::open(a.path("file")).unwrap();
-    // A long write stays in the journal until its slice is stored.
-    signal_all(&mut cluster, Signal::STOP);
-    let writer = std::thread::spawn(move || file.write_all(&[b'x'; 100_000]).map(|()| file));
-    catch("the write returns", PATIENCE, || writer.is_finished().then_some(()));
-    let mut file = writer.join().unwrap().unwrap();
+    let [mut file, second] = stop_nodes_and_write(&mut cluster, &a);
     a.process().signal(Signal::STOP);
     signal_all(&mut cluster, Signal::CONT);
     let began = Instant::now();
