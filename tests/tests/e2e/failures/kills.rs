@@ -8,10 +8,15 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+/// Starts a mount that works ahead, and one on which every change waits for the disks.
+fn both_kinds(cluster: &Cluster) -> (Mount, Mount) {
+    (cluster.mount(), Mount::start_with(&cluster.addresses(), &["-o", "durable=op"]))
+}
+
 #[test]
 fn all_nodes_killed_at_once_lose_nothing_that_was_answered_for() {
     let mut cluster = Cluster::start();
-    let (a, b) = (cluster.mount(), cluster.mount());
+    let (a, b) = both_kinds(&cluster);
     for round in 1..=number_from_env("BATON_KILL_ROUNDS", sized(1, 3)) {
         let name = format!("round-{round}");
         let folders = [a.folder(&name), b.path(&name)];
@@ -36,7 +41,7 @@ fn all_nodes_killed_at_once_lose_nothing_that_was_answered_for() {
 #[test]
 fn nodes_killed_one_after_the_other_lose_nothing_that_was_answered_for() {
     let mut cluster = Cluster::start();
-    let (a, b) = (cluster.mount(), cluster.mount());
+    let (a, b) = both_kinds(&cluster);
     let (mut killed, mut leaders, mut longest) = (0, 0, Duration::ZERO);
     let kills = number_from_env("BATON_KILLS", sized(4, 10));
     while killed < kills {
