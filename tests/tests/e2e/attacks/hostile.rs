@@ -150,17 +150,26 @@ impl Hostile {
     }
 
     pub(super) fn act(&mut self, op: impl Into<Op>) -> Result<Answer, Errno> {
+        const TRIES: usize = 10;
+        let op = op.into();
+        for _ in 0..TRIES {
+            match self.send(op.clone())? {
+                // Like a real mount, this one asks a question that waits for the holder, and tries again.
+                Reply::Done(Answer::Delegated(ino)) => drop(self.ask(GetAttr { ino })),
+                reply => return outcome(reply),
+            }
+        }
+        panic!("{op:?} met a delegation {TRIES} times")
+    }
+
+    fn send(&mut self, op: Op) -> Result<Reply, Errno> {
         self.commands += 1;
-        let (session, number, cred, op) = (self.session, self.commands, self.claims.clone(), op.into());
-        let command = Command { session, number, acked: number - 1, cred, op: op.clone() };
-        let reply = self.exchange(ToNode::Commands(vec![command]), |message| match message {
+        let (session, number, cred) = (self.session, self.commands, self.claims.clone());
+        let command = Command { session, number, acked: number - 1, cred, op };
+        self.exchange(ToNode::Commands(vec![command]), |message| match message {
             ToMount::Replies(replies) => replies.into_iter().find(|reply| reply.0 == number).map(|reply| reply.1),
             _ => None,
-        })?;
-        let Reply::Done(Answer::Delegated(ino)) = reply else { return outcome(reply) };
-        // Like a real mount, this one asks a question that waits for the holder, and tries again.
-        let _any_answer = self.ask(GetAttr { ino });
-        self.act(op)
+        })
     }
 
     /// Returns the request for the first bytes of a long file.

@@ -27,6 +27,8 @@ const A: usize = NODES;
 const B: usize = NODES + 1;
 /// A mount that is killed. Its program works where others do, and everything that it was promised counts.
 const VICTIM: usize = NODES + 2;
+/// The shortest and the longest time for which a link is cut.
+const CUT_MS: (usize, usize) = (1_000, 6_000);
 
 /// The faults. None lasts so long that a mount loses its session, so programs see no error. That takes 10 s, or 2.6 s
 /// for a mount that is silent while others wait for its delegations.
@@ -170,21 +172,16 @@ impl Chaos {
             }
             Fault::CutMount => {
                 let mount = self.dice.below(2);
-                (0..NODES).for_each(|node| self.net.cut(A + mount, node));
-                if A + mount == B {
-                    self.wait(1_000, 6_000);
-                } else {
-                    // TCP repeats a packet after 0.2, 0.6, 1.4 and 3 s.
-                    self.wait(300, 1_200);
-                }
-                self.net.heal();
+                // TCP repeats a packet after 0.2, 0.6, 1.4 and 3 s.
+                let ms = [(300, 1_200), CUT_MS][mount];
+                self.cut_for(ms, |net| (0..NODES).for_each(|node| net.cut(A + mount, node)));
                 // Without a message between them, two cuts would be one that lasts too long.
                 std::fs::write(self.mounts[mount].path("heard"), "again").unwrap();
                 self.mounts[mount].sync();
             }
             Fault::FreezeMount => {
                 let mount = self.dice.below(2);
-                let pause = self.dice.ms(500, if A + mount == B { 4_000 } else { 1_800 });
+                let pause = self.dice.ms(500, [1_800, 4_000][mount]);
                 self.recorders.while_stopped(mount, &mut self.mounts[mount], || std::thread::sleep(pause));
             }
             Fault::KillMountAndLeader => {
@@ -227,8 +224,12 @@ impl Chaos {
     }
 
     fn cut_for_a_while(&mut self, cut: impl FnOnce(&Net)) {
+        self.cut_for(CUT_MS, cut);
+    }
+
+    fn cut_for(&mut self, (from_ms, to_ms): (usize, usize), cut: impl FnOnce(&Net)) {
         cut(&self.net);
-        self.wait(1_000, 6_000);
+        self.wait(from_ms, to_ms);
         self.net.heal();
     }
 
