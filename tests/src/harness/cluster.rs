@@ -403,6 +403,12 @@ impl Cluster {
         })
     }
 
+    /// Returns a node that does not lead.
+    pub fn follower(&self) -> u64 {
+        let leader = self.leader();
+        self.ids().into_iter().find(|id| *id != leader).expect("several nodes")
+    }
+
     /// Makes one of these nodes lead: any other leader is killed and started again.
     pub fn lead_from(&mut self, wanted: &[u64]) {
         while let leader = self.leader()

@@ -29,3 +29,15 @@ impl Dice {
         Duration::from_millis((from + self.below(to - from)) as u64)
     }
 }
+
+/// Returns bytes of which no two pieces are alike.
+pub fn random(seed: u64, len: usize) -> Vec<u8> {
+    let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
+    let mut next = || {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        state.to_le_bytes()
+    };
+    (0..len.div_ceil(8)).flat_map(|_| next()).take(len).collect()
+}

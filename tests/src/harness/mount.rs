@@ -158,6 +158,13 @@ pub(super) fn metrics(said: &str) -> String {
     page.to_owned()
 }
 
+/// Returns the sum of a metric's lines that have none of these kinds.
+pub fn sum_without(page: &str, metric: &str, kinds: &[&str]) -> u64 {
+    let lines = page.lines().filter(|line| line.starts_with(&format!("{metric}{{")));
+    let counted = lines.filter(|line| !kinds.iter().any(|kind| line.contains(&format!("kind=\"{kind}\""))));
+    counted.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+}
+
 /// A `baton up` process.
 pub struct Up {
     process: Process,

@@ -2,6 +2,7 @@
 
 mod commands;
 mod compute;
+mod metrics;
 mod mounting;
 mod overview;
 mod sync;

@@ -180,10 +180,7 @@ fn a_killed_leader_is_replaced_and_rebuilt_from_nothing() {
 
 #[test]
 fn a_killed_follower_is_left_by_its_mounts_and_rebuilt_from_nothing() {
-    one_of_three("follower", |cluster| {
-        let leader = cluster.leader();
-        cluster.ids().into_iter().find(|id| *id != leader).unwrap()
-    });
+    one_of_three("follower", Cluster::follower);
 }
 
 #[test]

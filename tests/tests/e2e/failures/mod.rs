@@ -3,9 +3,12 @@
 mod bad_disks;
 mod bad_input;
 mod chaos;
+mod deep_checks;
 mod elsewhere;
 mod ending;
+mod full_disks;
 mod kills;
 mod minority;
 mod narrow;
+mod patience;
 mod slow_disks;

@@ -1,9 +1,8 @@
 //! Mounts that work ahead: their programs do not wait, others see everything, and a loss is small and loud.
 
-use super::caches::sum_without;
 use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, SmallDisk, catch, eventually, folder, go_first, number_from_env, ran_alone, sh, sized,
-    with_baton,
+    sum_without, with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;

@@ -1,7 +1,6 @@
 //! Programs that look at many files ask few questions, and see nothing old.
 
-use super::caches::sum_without;
-use baton_tests::harness::{Cluster, Delay, Mount, Narrow, Place, eventually_ok, number_from_env, sh};
+use baton_tests::harness::{Cluster, Delay, Mount, Narrow, Place, eventually_ok, number_from_env, sh, sum_without};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};

@@ -2,9 +2,7 @@
 //! the other changes the answers.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{
-    Cluster, Mount, Place, baton, eventually, folder, go_first, number_from_env, ran_alone, sh, sh_within, sized,
-};
+use baton_tests::harness::{Cluster, Mount, folder, go_first, number_from_env, ran_alone, sh, sh_within, sized};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata, OpenOptions};
@@ -22,7 +20,7 @@ fn two(cluster: &Cluster) -> (Mount, Mount) {
 }
 
 /// Asks so often that everything in this directory is cached.
-fn get_to_know(dir: &Path) {
+pub(super) fn get_to_know(dir: &Path) {
     for _ in 0..8 {
         for entry in fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
@@ -34,7 +32,7 @@ fn get_to_know(dir: &Path) {
     }
 }
 
-fn names(dir: &Path) -> BTreeSet<String> {
+pub(super) fn names(dir: &Path) -> BTreeSet<String> {
     fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
 }
 
@@ -496,231 +494,6 @@ fn a_tree_that_is_copied_here_is_the_same_there() {
         );
         sh_within(Duration::from_secs(60), Path::new("/"), &line);
     }
-}
-
-/// Returns the sum of a metric's lines that have none of these kinds.
-pub(super) fn sum_without(page: &str, metric: &str, kinds: &[&str]) -> u64 {
-    let lines = page.lines().filter(|line| line.starts_with(&format!("{metric}{{")));
-    let counted = lines.filter(|line| !kinds.iter().any(|kind| line.contains(&format!("kind=\"{kind}\""))));
-    counted.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
-}
-
-/// The mount sends no message for cached answers, and only renews its lease from time to time.
-#[test]
-fn cached_answers_cost_no_message() {
-    let cluster = Cluster::start();
-    let a = Mount::start_with(&cluster.addresses(), &["--metrics", "127.0.0.1:0"]);
-    // The maker of the files holds them, and asks for the lease on its delegations.
-    let (maker, dir) = (cluster.mount(), a.path("d"));
-    sh(maker.dir(), "mkdir d; for i in $(seq 20); do printf 'some content' > d/f$i; done");
-    // Files that were just changed are not cached for a while.
-    thread::sleep(Duration::from_millis(1_200));
-    let sent = || sum_without(&a.metrics(), "baton_mount_messages_sent_total", &["renew", "alive"]);
-    let look_for_a_while = || -> u64 {
-        let began = Instant::now();
-        let look = || {
-            let mut rounds = 0;
-            while began.elapsed() < Duration::from_secs(2) {
-                for name in names(&dir) {
-                    assert_eq!(fs::read(dir.join(&name)).unwrap(), b"some content");
-                    assert!(fs::metadata(dir.join(&name)).unwrap().is_file());
-                    fs::metadata(dir.join("nothing")).unwrap_err();
-                }
-                rounds += 1;
-            }
-            rounds
-        };
-        thread::scope(|scope| [(); 3].map(|()| scope.spawn(look)).map(|looks| looks.join().unwrap()).iter().sum())
-    };
-    // On a busy machine the mount may renew its lease too late, and then asks again.
-    let mut costs = Vec::new();
-    let costs_nothing = (0..4).any(|_| {
-        get_to_know(&dir);
-        let before = sent();
-        assert!(before > 0, "{}", a.metrics());
-        let (rounds, sent) = (look_for_a_while(), sent() - before);
-        costs.push((rounds, sent));
-        rounds > 30 && sent == 0
-    });
-    assert!(costs_nothing, "rounds and messages: {costs:?}\n{}", a.metrics());
-}
-
-/// A soft mount gives up when its time is over, a hard one says that it waits, and everything goes on when the nodes do.
-#[test]
-fn without_nodes_a_soft_mount_gives_up_and_a_hard_one_waits() {
-    let mut cluster = Cluster::start();
-    let mut soft = Mount::start_with(&cluster.addresses(), &["-o", "soft,timeout=1"]);
-    let mut hard = Mount::start_with(&cluster.addresses(), &["-o", "timeout=60"]);
-    fs::write(soft.path("f"), "x").unwrap();
-    for id in cluster.ids() {
-        cluster.process(id).signal(Signal::STOP);
-    }
-    let began = Instant::now();
-    let refused = fs::write(soft.path("g"), "y").unwrap_err();
-    assert_eq!(refused.kind(), ErrorKind::TimedOut, "{refused}");
-    let took = began.elapsed();
-    assert!(took > Duration::from_millis(900) && took < Duration::from_secs(4), "after {took:?}");
-    let patient = {
-        let path = hard.path("h");
-        thread::spawn(move || fs::write(path, "z"))
-    };
-    let waits = |mount: &mut Mount, words: &str| {
-        let patience = Duration::from_secs(10);
-        let said = || mount.process().said().contains(words).then_some(());
-        baton_tests::harness::eventually(words, patience, said);
-    };
-    waits(&mut hard, "waiting for ");
-    waits(&mut soft, "gave up waiting for ");
-    for id in cluster.ids() {
-        cluster.process(id).signal(Signal::CONT);
-    }
-    patient.join().unwrap().unwrap();
-    assert_eq!(fs::read_to_string(hard.path("h")).unwrap(), "z");
-    let again = || fs::read_to_string(soft.path("f")).ok();
-    assert_eq!(baton_tests::harness::eventually("the soft mount", Duration::from_secs(20), again), "x");
-}
-
-/// `ls -l` looks at each entry after the listing. These looks must not go to a node, whichever node the mount has chosen.
-#[test]
-fn a_listing_with_all_attributes_costs_a_few_messages() {
-    go_first();
-    const FILES: usize = 1_000;
-    let cluster = Cluster::start();
-    let place = Place::new(&cluster, "many");
-    (0..FILES).for_each(|number| fs::write(place.here.join(format!("file {number}")), "text").unwrap());
-    place.sh("baton put . $T");
-    for node in 1..=3 {
-        let mount = Mount::start_with(cluster.address(node), &["--metrics", "127.0.0.1:0"]);
-        let sent =
-            || sum_without(&mount.metrics(), "baton_mount_messages_sent_total", &["renew", "alive", "gave_back"]);
-        let before = sent();
-        // For each entry, `ls -l` asks for its attributes and for an extended one.
-        assert_eq!(sh(mount.dir(), "ls -l many").lines().count(), 1 + FILES);
-        let asked = sent() - before;
-        // A kernel that is slow to use what it got has to ask again.
-        assert!(asked < FILES as u64 / 10, "{asked} messages at node {node}\n{}", mount.metrics());
-        println!("{asked} messages for {FILES} files at node {node}");
-    }
-}
-
-/// The metrics of a whole cluster in one process: every line has a name, a value, and a description before it.
-#[test]
-fn metrics_are_served_as_prometheus_reads_them() {
-    let up = baton_tests::harness::Up::start(&folder("up"), 1);
-    fs::write(up.dir(0).join("f"), "x").unwrap();
-    let page = up.metrics();
-    let mut described = BTreeSet::new();
-    for line in page.lines() {
-        if let Some(about) = line.strip_prefix("# HELP ") {
-            assert!(described.insert(about.split(' ').next().unwrap()), "twice: {line}");
-        } else if !line.starts_with("# TYPE ") {
-            let name = line.split(['{', ' ']).next().unwrap();
-            let metric = ["_bucket", "_sum", "_count"].iter().find_map(|end| name.strip_suffix(end)).unwrap_or(name);
-            assert!(described.contains(metric) || described.contains(name), "{line}");
-            line.rsplit(' ').next().unwrap().parse::<f64>().unwrap();
-        }
-    }
-    let leaders = page.lines().filter(|line| line.starts_with("baton_raft_leads{") && line.ends_with(" 1")).count();
-    assert_eq!(leaders, 1, "{page}");
-    assert!(page.contains("op=\"Create\"") && page.contains("call=\"Create\""), "{page}");
-}
-
-/// Two regions have a tenth of a second between them. Cached answers cost nobody a round trip.
-#[test]
-fn cached_answers_are_near_however_far_the_nodes_are() {
-    go_first();
-    let way = Duration::from_millis(50);
-    let (cluster, far) = Cluster::start_apart(way);
-    let metrics = ["--metrics", "127.0.0.1:0"];
-    let here = Mount::start_with(&[cluster.address(1), cluster.address(2)].join(","), &metrics);
-    let there = Mount::start_with(&[cluster.address(3), &far].join(","), &metrics);
-    let dir = here.folder("d");
-    for i in 0..10 {
-        fs::write(dir.join(format!("f{i}")), "content").unwrap();
-    }
-    // By then each mount has found the leader, wherever it is, and the changed files may be cached again.
-    thread::sleep(Duration::from_secs(5));
-    for mount in [&here, &there] {
-        let dir = mount.path("d");
-        get_to_know(&dir);
-        let sent = || sum_without(&mount.metrics(), "baton_mount_messages_sent_total", &["renew", "alive"]);
-        let (began, before) = (Instant::now(), sent());
-        for _ in 0..20 {
-            assert_eq!(names(&dir).len(), 10);
-            for name in names(&dir) {
-                assert_eq!(fs::read(dir.join(&name)).unwrap(), b"content");
-                assert!(fs::metadata(dir.join(&name)).unwrap().is_file());
-            }
-        }
-        let asked = sent() - before;
-        println!("20 rounds over 10 files took {:?}", began.elapsed());
-        assert!(
-            asked < 5,
-            "{asked} of 440 questions went to a node; each takes a fifth of a second if that is far away"
-        );
-    }
-    // Each side sees the other's changes.
-    fs::write(there.path("d/f0"), "changed").unwrap();
-    assert_eq!(fs::read_to_string(dir.join("f0")).unwrap(), "changed");
-    fs::write(dir.join("f0"), "changed back").unwrap();
-    assert_eq!(fs::read_to_string(there.path("d/f0")).unwrap(), "changed back");
-}
-
-/// Mounts of one region share what they know without a round trip to the other region, because the node there holds it.
-/// A change costs the one round trip that Raft needs, whoever near the writer has copies.
-#[test]
-fn mounts_of_one_region_share_what_they_know_without_a_round_trip() {
-    go_first();
-    let way = Duration::from_millis(50);
-    let (mut cluster, far) = Cluster::start_apart(way);
-    cluster.lead_from(&[1, 2]);
-    let [one, other] = [(); 2].map(|()| Mount::start_with(cluster.address(3), &["--metrics", "127.0.0.1:0"]));
-    drop(far);
-    let dir = one.folder("d");
-    for i in 0..10 {
-        fs::write(dir.join(format!("f{i}")), "content").unwrap();
-    }
-    // Only the leader recalls a delegation, so the test begins when the files have been returned for disuse.
-    eventually("nothing is delegated", Duration::from_secs(60), || {
-        (sum_without(&one.metrics(), "baton_mount_delegated", &[]) == 0).then_some(())
-    });
-    thread::sleep(Duration::from_secs(5));
-    get_to_know(&dir);
-    let look = |mount: &Mount| {
-        let began = Instant::now();
-        for i in 0..10 {
-            let path = mount.path(&format!("d/f{i}"));
-            assert_eq!(fs::read(&path).unwrap(), b"content");
-            assert!(fs::metadata(&path).unwrap().is_file());
-        }
-        began.elapsed()
-    };
-    let took = look(&other);
-    println!("10 files that only the other mount of the region had asked for took {took:?}");
-    assert!(took < 8 * way, "{took:?}: each would be a tenth of a second or more if it was asked far away");
-    // The mounts take turns: one writes, and the other one reads.
-    get_to_know(&other.path("d"));
-    let mut rounds = Vec::new();
-    for warm in [true, false] {
-        rounds.clear();
-        for round in 0..10 {
-            let began = Instant::now();
-            let (writer, reader) = if round % 2 == 0 { (&one, &other) } else { (&other, &one) };
-            let text = format!("round {round:09}");
-            let file = OpenOptions::new().write(true).open(writer.path("d/f0")).unwrap();
-            file.write_all_at(text.as_bytes(), 0).unwrap();
-            drop(file);
-            assert_eq!(fs::read_to_string(reader.path("d/f0")).unwrap(), text);
-            rounds.push(began.elapsed());
-        }
-        rounds.sort_unstable();
-        println!("rounds of writing here and reading there took {rounds:?}");
-        // A busy machine makes rounds longer, and none shorter: with two ways there and back, each would take longer.
-        assert!(warm || rounds[2] < 4 * way, "{rounds:?}: one way there and back is {:?}", 2 * way);
-    }
-    let said = baton().args(["token", "ls", cluster.address(3)]).arg(one.path("d/f0")).output().unwrap();
-    let said = String::from_utf8_lossy(&said.stdout).into_owned();
-    assert!(said.lines().any(|line| line.contains("exclusive") && line.contains("here")), "{said}");
 }
 
 /// Renames a directory into the place of one that another mount moved out of the same parent. The program has the old

@@ -4,6 +4,7 @@ mod ahead;
 mod bulk;
 mod caches;
 mod cat_echo;
+mod costs;
 mod histories;
 mod locks;
 mod posix_suites;

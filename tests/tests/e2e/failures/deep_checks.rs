@@ -1,0 +1,58 @@
+//! `baton fsck --deep` on a cluster that is damaged, busy or silent.
+
+use super::bad_disks::Contents;
+use baton_tests::harness::load::Stops;
+use baton_tests::harness::{Cluster, eventually};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+#[test]
+fn a_deep_check_finds_a_damaged_replica_and_mends_it() {
+    let cluster = Cluster::start();
+    let contents = Contents::write(&cluster.mount());
+    eventually("a deep check finds nothing", Duration::from_secs(30), || cluster.deep_check(&[]).ok());
+    let victim = cluster.follower();
+    contents.damage(cluster.data(victim));
+    let said = cluster.deep_check(&[]).expect_err("18 pieces are damaged");
+    assert!(said.contains(&format!("node {victim}'s replica of slice")) && said.contains("is damaged"), "{said}");
+    let said = cluster.deep_check(&["--mend"]).unwrap_or_else(|said| panic!("{said}"));
+    assert!(said.contains(" mended"), "{said}");
+    eventually("a deep check finds nothing", Duration::from_secs(10), || cluster.deep_check(&[]).ok());
+    contents.wait_repaired(cluster.data(victim));
+}
+
+#[test]
+fn a_deep_check_compares_states_that_go_on_and_takes_the_lead_from_nobody() {
+    let cluster = Cluster::start();
+    let mount = cluster.mount();
+    let term = |cluster: &Cluster| cluster.status(1).term;
+    let (before, stop) = (term(&cluster), AtomicBool::new(false));
+    std::thread::scope(|scope| {
+        let write = scope.spawn(|| {
+            let until_stopped = (0..).take_while(|_| !stop.load(Ordering::SeqCst));
+            until_stopped.map(|number| std::fs::write(mount.path(&format!("f{number}")), b"x").unwrap()).count()
+        });
+        let stops = Stops(&stop);
+        let checks: Vec<Result<String, String>> = (0..5).map(|_| cluster.deep_check(&[])).collect();
+        drop(stops);
+        let written = write.join().unwrap();
+        assert!(checks.iter().all(Result::is_ok), "{checks:?}");
+        assert!(written > 20, "{written} files are too little load");
+    });
+    assert_eq!(term(&cluster), before);
+}
+
+/// The check names an entry that the cluster would reach at its pace of a moment ago, and the cluster does not get there.
+#[test]
+fn a_deep_check_of_a_cluster_that_falls_silent_looks_again() {
+    let cluster = Cluster::start();
+    let mount = cluster.mount();
+    std::thread::scope(|scope| {
+        let check = scope.spawn(|| cluster.deep_check(&[]));
+        let began = Instant::now();
+        for number in (0..).take_while(|_| began.elapsed() < Duration::from_millis(250)) {
+            std::fs::write(mount.path(&format!("f{number}")), b"x").unwrap();
+        }
+        check.join().unwrap().unwrap();
+    });
+}

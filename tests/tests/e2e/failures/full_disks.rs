@@ -1,0 +1,225 @@
+//! Disks without room.
+
+use baton_node::storage::{LogWrite, RaftLog};
+use baton_tests::harness::load::{assert_kept, longest_gap, under_load};
+use baton_tests::harness::{
+    Cluster, Mount, Place, SmallDisk, eventually, folder, ran_alone, random, sh, sized, try_sh, with_baton,
+};
+use raft::eraftpb::Entry;
+use std::time::Duration;
+
+#[test]
+fn a_full_disk_is_enospc_until_something_is_deleted_and_reading_goes_on() {
+    let Some(disk) = SmallDisk::new(560) else { return };
+    let cluster = Cluster::start_in(&[1, 2, 3].map(|id| disk.path().join(format!("node-{id}"))));
+    let mount = cluster.mount();
+    let dir = mount.folder("full");
+    let mut kept = Vec::new();
+    let refused = (0..500).find_map(|number| {
+        let (path, bytes) = (dir.join(format!("{number}")), random(number, 1 << 20));
+        match std::fs::write(&path, &bytes) {
+            Ok(()) => kept.push((path, bytes)),
+            Err(error) => return Some(error),
+        }
+        None
+    });
+    let refused = refused.expect("a disk of 560 MiB takes three times 500 MiB");
+    assert_eq!(refused.raw_os_error(), Some(rustix::io::Errno::NOSPC.raw_os_error()), "{refused}");
+    println!("full after {} MiB", kept.len());
+    assert!(kept.len() >= 5, "full after {} MiB already", kept.len());
+    // The rest of the room is for small things, as long as there is some.
+    disk.fill_up_to(200);
+    eventually("small files are refused too", Duration::from_secs(10), || {
+        std::fs::write(dir.join("small"), "small").err().filter(|error| error.kind() == std::io::ErrorKind::StorageFull)
+    });
+    for (path, bytes) in &kept {
+        assert!(std::fs::read(path).unwrap() == *bytes, "{}", path.display());
+    }
+    sh(&dir, "mv 0 zero; chmod 600 zero; ls | wc -l");
+    sh(&dir, "rm -f [1-9]*");
+    disk.make_room();
+    eventually("the deletion has made room", Duration::from_secs(60), || {
+        let again = std::fs::write(dir.join("again"), random(7, 3 << 20));
+        again.inspect_err(|error| assert_eq!(error.kind(), std::io::ErrorKind::StorageFull)).ok()
+    });
+    assert!(std::fs::read(dir.join("again")).unwrap() == random(7, 3 << 20));
+    assert!(std::fs::read(dir.join("zero")).unwrap() == kept[0].1);
+    cluster.assert_sound();
+}
+
+#[test]
+fn put_to_disks_that_fill_up_says_so_leaves_nothing_half_there_and_goes_on_when_there_is_room() {
+    let Some(disk) = SmallDisk::new(sized(1200, 1500)) else { return };
+    let cluster = Cluster::start_in(&[1, 2, 3].map(|id| disk.path().join(format!("node-{id}"))));
+    let (here, head) = (folder("put"), with_baton(&cluster.addresses()));
+    let sh = |lines: &str| sh(&here, &(head.clone() + lines));
+    sh("mkdir -p tree/few; for n in 1 2; do head -c 80000000 /dev/urandom > tree/film$n; done
+        for n in $(seq 40); do head -c 1000000 /dev/urandom > tree/$n; echo $n > tree/few/$n; done");
+    // Nodes take no more with 256 MiB left: there is room for three replicas of half of it.
+    disk.fill_up_to(256 + 300);
+    let full = try_sh(&here, &(head.clone() + "baton put tree /up"));
+    assert_eq!(full.code, Some(1), "{full:?}");
+    // On a slow disk the command says besides that something is waited for.
+    let told: Vec<&str> = full
+        .err
+        .lines()
+        .filter(|line| line.starts_with("baton: ") && !line.starts_with("baton: waiting for "))
+        .collect();
+    assert!(told.len() == 1 && told[0].contains("disks are full") && told[0].contains("same line again"), "{full:?}");
+    sh("baton get /up/tree half; cd half/tree; find . -type f | while read file; do cmp $file ../../tree/$file; done");
+    disk.make_room();
+    let again = eventually("the nodes see that there is room", Duration::from_secs(30), || {
+        let again = try_sh(&here, &(head.clone() + "baton put tree /up"));
+        again.is_ok().then_some(again.out)
+    });
+    assert!(again.contains("unchanged") || again.contains("from before"), "{again}");
+    sh("baton get /up/tree whole; diff -r tree whole/tree; test -z \"$(baton find /up -name '*.part')\"");
+    cluster.assert_sound();
+}
+
+/// Small writes lie in the state of every node, in a file that does not get smaller by itself.
+#[test]
+fn small_files_that_are_deleted_make_room() {
+    let disks = [(); 3].map(|()| SmallDisk::new(sized(560, 700)));
+    let [Some(_), Some(_), Some(_)] = &disks else { return };
+    let cluster = Cluster::start_in(&disks.iter().flatten().map(|disk| disk.path().join("node")).collect::<Vec<_>>());
+    let mount = cluster.mount();
+    let place = Place::new(&cluster, "small");
+    for numbers in [0..1000, 1000..1200] {
+        for number in numbers {
+            std::fs::write(place.here.join(format!("small-{number}")), random(number, 60_000)).unwrap();
+        }
+        place.sh("baton put . /; rm small-*");
+    }
+    // Something else takes part of the room, so that the state's own file fills these disks.
+    disks.iter().flatten().for_each(|disk| disk.fill_up_to(240));
+    let refused = eventually("no disk takes more", Duration::from_secs(10), || {
+        std::fs::write(mount.path("more"), random(1, 60_000)).err()
+    });
+    assert_eq!(refused.kind(), std::io::ErrorKind::StorageFull);
+    // The last files stay, at the end of the state's file.
+    sh(mount.dir(), "rm -f small-? small-?? small-??? more");
+    eventually("there is room again", Duration::from_secs(60), || {
+        std::fs::write(mount.path("more"), random(2, 60_000)).ok()
+    });
+    assert!(std::fs::read(mount.path("more")).unwrap() == random(2, 60_000));
+    for number in 1000..1200 {
+        assert!(std::fs::read(mount.path(&format!("small-{number}"))).unwrap() == random(number, 60_000));
+    }
+    cluster.assert_sound();
+}
+
+/// One node has no room and one is away. That passes, so programs wait, and do not hear that the file system is full.
+#[test]
+fn a_full_disk_beside_a_dead_node_is_waiting_and_no_enospc() {
+    let Some(disk) = SmallDisk::new(600) else { return };
+    let mut cluster = Cluster::start_in(&[folder("node"), folder("node"), disk.path().join("node")]);
+    cluster.lead_from(&[1, 2]);
+    let leader = cluster.leader();
+    let other = 3 - leader;
+    let mount = Mount::start(cluster.address(leader));
+    disk.fill_up_to(150);
+    std::fs::write(mount.path("two-have-room"), random(1, 300_000)).unwrap();
+    cluster.kill(other);
+    std::thread::scope(|scope| {
+        let write = scope.spawn(|| std::fs::write(mount.path("one-has-room"), random(2, 300_000)));
+        std::thread::sleep(Duration::from_secs(4));
+        assert!(!write.is_finished(), "one replica is not enough: {:?}", write.join());
+        cluster.restart(other);
+        write.join().unwrap().unwrap();
+    });
+    assert!(std::fs::read(mount.path("one-has-room")).unwrap() == random(2, 300_000));
+}
+
+/// Something else fills disks to the brim: first the leader's, then those of two nodes. The others go on without the
+/// one. Without the two nothing can be decided, but everything can be read. All goes on when there is room.
+#[test]
+fn disks_filled_to_the_brim_stop_no_program_while_a_majority_has_room_and_reading_goes_on() {
+    let [Some(one), Some(two), Some(three)] = [(); 3].map(|()| SmallDisk::new(sized(400, 1000))) else { return };
+    let disks = [one, two, three];
+    let cluster = Cluster::start_in(&[0, 1, 2].map(|at| disks[at].path().join("node")));
+    let (a, b) = (cluster.mount(), cluster.mount());
+    let disk = |id: u64| &disks[id as usize - 1];
+    let says = |what: &str| {
+        eventually(what, Duration::from_secs(15), || {
+            let status = cluster.ids().into_iter().map(|id| cluster.status(id).health).collect::<Vec<_>>().concat();
+            status.iter().any(|line| line.contains(what)).then_some(())
+        });
+    };
+    let full = cluster.leader();
+    let folders = [a.folder("load"), b.path("load")];
+    let promised = under_load(&folders, || {
+        disk(full).fill_up_to(0);
+        says("it writes nothing until there is room");
+        std::thread::sleep(Duration::from_secs(6));
+        disk(full).make_room();
+        std::thread::sleep(Duration::from_secs(2));
+    });
+    let gap = longest_gap(&promised);
+    println!("the leader's disk full to the brim: longest operation {gap:?}");
+    assert!(gap < Duration::from_secs(10), "{gap:?}");
+    assert_kept(&promised, &folders[1]);
+
+    // Two of three take nothing more, except changes that make room.
+    let two = [1, 2];
+    let dir = a.folder("full");
+    two.iter().for_each(|id| disk(*id).fill_up_to(150));
+    let refused = || std::fs::write(dir.join("small"), "x").err().and_then(|error| error.raw_os_error());
+    eventually("ENOSPC", Duration::from_secs(15), || {
+        (refused() == Some(rustix::io::Errno::NOSPC.raw_os_error())).then_some(())
+    });
+    assert_kept(&promised, &folders[1]);
+    std::fs::rename(a.path("full"), a.path("renamed")).unwrap();
+    std::fs::rename(a.path("renamed"), a.path("full")).unwrap();
+
+    // The disks are full to the brim: writers wait, and readers do not.
+    two.iter().for_each(|id| disk(*id).fill_up_to(0));
+    says("it writes nothing until there is room");
+    std::thread::scope(|scope| {
+        let waits = scope.spawn(|| std::fs::rename(b.path("full"), b.path("moved")));
+        std::thread::sleep(Duration::from_secs(5));
+        assert_kept(&promised, &folders[0]);
+        assert!(!waits.is_finished(), "nobody can have decided it");
+        two.iter().for_each(|id| disk(*id).make_room());
+        waits.join().unwrap().unwrap();
+    });
+    eventually("room again", Duration::from_secs(15), || std::fs::write(a.path("moved/small"), "x").ok());
+    let caught_up = |id: &u64| cluster.wait_caught_up_in_log(*id, Duration::from_secs(60));
+    cluster.ids().iter().for_each(caught_up);
+    assert_kept(&promised, &folders[0]);
+    cluster.assert_sound();
+    eventually("a deep check finds nothing", Duration::from_secs(60), || cluster.deep_check(&[]).ok());
+}
+
+/// Without room the log takes nothing and loses nothing, and it goes on when there is some.
+#[test]
+fn a_log_without_room_is_the_log_it_was() {
+    if ran_alone() {
+        return;
+    }
+    let Some(disk) = SmallDisk::new(120) else { return };
+    let dir = disk.path().join("log");
+    let write = |index: u64| {
+        let data = random(index, 1 << 20).into();
+        LogWrite { entries: vec![Entry { index, term: 1, data, ..Entry::default() }], ..LogWrite::default() }
+    };
+    let (log, _) = RaftLog::open(&dir).unwrap();
+    let mut next = 1;
+    for size in [200, 300] {
+        let refused = loop {
+            match log.append(&write(next), true) {
+                Ok(()) => next += 1,
+                Err(error) => break error,
+            }
+        };
+        assert!(refused.is_full(), "{refused}");
+        assert!(log.append(&write(next), true).unwrap_err().is_full(), "and again");
+        disk.resize(size);
+    }
+    log.append(&write(next), true).unwrap();
+    drop(log);
+    let (_log, found) = RaftLog::open(&dir).unwrap();
+    assert!(next > 100, "{next} entries");
+    assert_eq!(found.entries.len() as u64, next);
+    assert!(found.entries.iter().zip(1..).all(|(entry, index)| *entry == write(index).entries[0]));
+}
