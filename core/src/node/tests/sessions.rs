@@ -1,0 +1,84 @@
+//! The beginning and the end of sessions.
+
+use super::*;
+
+#[test]
+fn a_silent_session_ends() {
+    let mut cluster = Cluster::formed();
+    let follower = cluster.follower();
+    let session = cluster.greet(follower);
+    for _ in 0..6 {
+        cluster.mount_says(follower, ToNode::Alive);
+        cluster.pass(2_000_000);
+    }
+    assert_eq!(cluster.machine(follower).status().sessions.len(), 1);
+    cluster.pass(13_000_000);
+    assert_eq!(cluster.machine(follower).status().sessions.len(), 0);
+    assert!(cluster.mounts.iter().any(|(_, _, m)| *m == ToMount::Gone { session }));
+    cluster.mounts.clear();
+    cluster.mount_says(follower, ToNode::Hello { session: Some(session), client: String::new(), nonce: 4, link: 1 });
+    cluster.pass(1_000_000);
+    assert!(cluster.mounts.iter().any(|(_, _, m)| *m == ToMount::Gone { session }), "{:?}", cluster.mounts);
+}
+
+/// Seed 1200094: a late beat told the node how far the leader had been before the session was opened.
+#[test]
+fn a_node_that_lags_declares_no_live_session_over() {
+    let mut cluster = Cluster::formed();
+    let (leader, behind) = (cluster.leader(), cluster.follower());
+    cluster.cut.insert(behind);
+    let session = cluster.greet(leader);
+    cluster.mounts.clear();
+    cluster.mount_says(behind, ToNode::Hello { session: Some(session), client: String::new(), nonce: 4, link: 1 });
+    let beats = |(from, to, m): &(NodeId, NodeId, ToPeer)| {
+        (*from == leader && *to == behind && matches!(m, ToPeer::Beat { .. })).then(|| m.clone())
+    };
+    let late = cluster.sent.iter().find_map(beats).expect("a beat");
+    cluster.peers.get_mut(&behind).unwrap().inbox.push(Input::Peer { from: leader, message: late });
+    cluster.settle();
+    assert_eq!(cluster.mounts, []);
+    cluster.cut.clear();
+    cluster.pass(3_000_000);
+    let of_it = |(node, _, m): &(NodeId, Conn, ToMount)| match m {
+        ToMount::Welcome { session: s, .. } => *node == behind && *s == session,
+        ToMount::Gone { .. } => panic!("its session lives"),
+        _ => false,
+    };
+    assert!(cluster.mounts.iter().any(of_it), "{:?}", cluster.mounts);
+}
+
+/// Seed 7085742: a mount's greeting on an old connection came after its greeting on the next one.
+#[test]
+fn a_greeting_on_an_old_connection_that_comes_late_takes_nothing_over() {
+    let mut cluster = Cluster::formed();
+    let node = cluster.follower();
+    let session = cluster.greet(node);
+    let hello = |link| ToNode::Hello { session: Some(session), client: "host:/mnt".into(), nonce: 4, link };
+    cluster.says_at(node, Conn(12), hello(3));
+    cluster.says_at(node, Conn(11), hello(2));
+    cluster.mounts.clear();
+    cluster.says_at(node, Conn(12), ToNode::Commands(vec![Cluster::mkdir(session, 1)]));
+    cluster.pass(200_000);
+    let to: BTreeSet<Conn> = cluster.mounts.iter().map(|(_, conn, _)| *conn).collect();
+    assert_eq!(to, BTreeSet::from([Conn(12)]));
+    assert_eq!(cluster.replies(), BTreeSet::from([1]));
+}
+
+#[test]
+fn a_connection_that_greets_anew_has_nothing_to_do_with_the_session_before() {
+    let mut cluster = Cluster::formed();
+    let node = cluster.follower();
+    let old = cluster.greet(node);
+    cluster.mount_says(node, ToNode::Hello { session: None, client: "host:/mnt".into(), nonce: 5, link: 1 });
+    for _ in 0..8 {
+        cluster.mount_says(node, ToNode::Alive);
+        cluster.pass(2_000_000);
+    }
+    let sessions: Vec<SessionId> = cluster.machine(node).status().sessions.iter().map(|s| s.session).collect();
+    let [new] = sessions[..] else { panic!("{sessions:?}") };
+    assert!(new != old, "the old one ended, the new one lives");
+    assert!(!cluster.mounts.iter().any(|(_, _, m)| *m == ToMount::Gone { session: old }));
+    cluster.mount_says(node, ToNode::Commands(vec![Cluster::mkdir(new, 1)]));
+    cluster.pass(100_000);
+    assert_eq!(cluster.replies(), BTreeSet::from([1]));
+}
