@@ -114,7 +114,7 @@ impl Pages {
     /// would cut them at the last size that it heard of (docs/semantics), so only the page itself is judged.
     pub(super) fn shown_uncut(&self, read: PageRead) -> Option<Bytes> {
         let page = self.pages.get(&(read.ino, read.number()))?.as_ref()?;
-        Some(read.shows(page, self.size(read.ino).max(read.number() * PAGE + page.len() as u64)))
+        Some(read.shows(page, self.size(read.ino).max(read.end_of(page))))
     }
 
     fn size(&self, ino: Ino) -> u64 {
@@ -133,7 +133,7 @@ impl Pages {
             Ok(Done::Data(pieces)) => {
                 let page = Bytes::from(pieces.concat());
                 // The real kernel would cut the bytes at the last size that it heard of (docs/semantics).
-                let shown = read.shows(&page, read.number() * PAGE + page.len() as u64);
+                let shown = read.shows(&page, read.end_of(&page));
                 self.pages.insert((read.ino, read.number()), Some(page));
                 Ok(Done::Data(vec![shown]))
             }
@@ -165,6 +165,11 @@ pub(crate) struct PageRead {
 impl PageRead {
     fn number(&self) -> u64 {
         self.offset / PAGE
+    }
+
+    /// Returns the offset at which the bytes of this page end.
+    fn end_of(&self, page: &Bytes) -> u64 {
+        self.number() * PAGE + page.len() as u64
     }
 
     /// Returns the bytes that a program gets from this page. A mapping shows the page as it came; `read` stops at the
