@@ -187,7 +187,7 @@ fn a_read_only_mount_changes_nothing() {
 #[test]
 fn programs_work_in_a_restricted_mount_while_its_node_is_lost() {
     let mut site = Site::start(3);
-    sh(site.cluster.mount().dir(), "mkdir -m 777 in; touch out");
+    sh(site.cluster.mount().dir(), "mkdir -m 777 in; touch out; sync out");
     let mount = site.mount("laptop", "--path /in --no-root");
     sh(mount.dir(), "mkdir -p a/b; dd if=/dev/urandom of=a/b/f bs=1M count=3; ln a/b/f g; ln g h; rm h; chmod 444 g");
     let (leader, open) = (site.cluster.leader(), std::fs::File::open(mount.path("g")).unwrap());

@@ -42,6 +42,7 @@ impl Scene {
         const SIZE: u64 = 64 << 20;
         let path = self.mount.path("big");
         std::fs::write(&path, vec![7; SIZE as usize]).unwrap();
+        self.mount.sync();
         // The mount asks for a copy of a file that is read often.
         for _ in 0..30 {
             let _byte = File::open(&path).unwrap().read_at(&mut [0; 1], 0).unwrap();

@@ -125,7 +125,7 @@ fn readers_far_from_the_nodes_ask_for_few_of_their_bytes_and_see_changes() {
         println!("cat took {:?}, and asked {asked} questions", began.elapsed());
         if asked < 40 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
     });
-    let change = "for f in xab long; do printf y | dd of=$f conv=notrunc status=none; done; cat * | cksum";
+    let change = "for f in xab long; do printf y | dd of=$f conv=notrunc,fsync status=none; done; cat * | cksum";
     let changed = sh(&cluster.mount().path("read"), change);
     assert_ne!(changed, sum);
     assert_eq!(sh(mount.dir(), "cat read/* | cksum"), changed);
