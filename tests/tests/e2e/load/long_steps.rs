@@ -246,3 +246,22 @@ fn a_file_of_very_many_attributes_holds_nobody_up() {
     );
     beside.assert_nobody_waited();
 }
+
+/// The mount works ahead of the nodes as far as its journal lets it. `BATON_NAMES=1000000` takes five minutes.
+#[test]
+#[ignore = "measures waits of 0.3 s: needs a quiet machine"]
+fn making_very_many_files_holds_nobody_up() {
+    const IN_A_FOLDER: u64 = 1_000;
+    let mut beside = Beside::start();
+    let new_tree = |beside: &Beside| beside.large.folder(&format!("tree-{}", beside.takes().0));
+    beside.during("making them", new_tree, |beside, tree| {
+        for number in 0..names().div_ceil(IN_A_FOLDER) {
+            let folder = tree.join(number.to_string());
+            std::fs::create_dir(&folder).unwrap();
+            (0..IN_A_FOLDER).for_each(|file| drop(File::create_new(folder.join(file.to_string())).unwrap()));
+        }
+        beside.large.sync();
+    });
+    println!("the mount has {} MiB", beside.large.process().resident() >> 20);
+    beside.assert_nobody_waited();
+}

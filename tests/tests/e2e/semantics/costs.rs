@@ -1,7 +1,7 @@
 //! Cached answers cost no message, and no round trip to another region.
 
 use super::caches::{get_to_know, names};
-use baton_tests::harness::{Cluster, Mount, Place, baton, eventually, go_first, sh, sum_without};
+use baton_tests::harness::{Cluster, Mount, Place, baton, eventually, eventually_ok, go_first, sh, sum_without};
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::thread;
@@ -166,4 +166,26 @@ fn mounts_of_one_region_share_what_they_know_without_a_round_trip() {
     let said = baton().args(["token", "ls", cluster.address(3)]).arg(one.path("d/f0")).output().unwrap();
     let said = String::from_utf8_lossy(&said.stdout).into_owned();
     assert!(said.lines().any(|line| line.contains("exclusive") && line.contains("here")), "{said}");
+}
+
+/// The only questions of a holder are the renewals of its lease on the delegations, four in a second.
+#[test]
+fn a_holder_looks_at_its_own_files_without_a_message() {
+    go_first();
+    let cluster = Cluster::start();
+    let a = Mount::start_with(&cluster.addresses(), &["-o", "durable=fsync", "--metrics", "127.0.0.1:0"]);
+    let sent = || sum_without(&a.metrics(), "baton_mount_messages_sent_total", &["renew", "alive"]);
+    // The first files are made before the mount has a lease, and on a busy machine the lease may run out.
+    let mut tries = 0;
+    eventually_ok(Duration::from_secs(60), || {
+        tries += 1;
+        let dir = a.folder(&tries.to_string());
+        (0..50).for_each(|number| fs::write(dir.join(number.to_string()), "text").unwrap());
+        a.sync();
+        let (began, before) = (Instant::now(), sent());
+        assert_eq!(names(&dir).iter().map(|name| fs::metadata(dir.join(name)).unwrap().len()).sum::<u64>(), 200);
+        (50..100).for_each(|number| _ = fs::metadata(dir.join(number.to_string())).unwrap_err());
+        let (asked, renewals) = (sent() - before, began.elapsed().as_millis() as u64 / 250 + 1);
+        if asked <= renewals { Ok(()) } else { Err(format!("{asked} messages in the time of {renewals} renewals")) }
+    });
 }
