@@ -1,7 +1,9 @@
 //! Cached answers cost no message, and no round trip to another region.
 
 use super::caches::{get_to_know, names};
-use baton_tests::harness::{Cluster, Mount, Place, baton, eventually, eventually_ok, go_first, sh, sum_without};
+use baton_tests::harness::{
+    Cluster, Mount, Place, baton, eventually, eventually_ok, go_first, random, sh, sum_without, with_baton,
+};
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::thread;
@@ -187,5 +189,39 @@ fn a_holder_looks_at_its_own_files_without_a_message() {
         (50..100).for_each(|number| _ = fs::metadata(dir.join(number.to_string())).unwrap_err());
         let (asked, renewals) = (sent() - before, began.elapsed().as_millis() as u64 / 250 + 1);
         if asked <= renewals { Ok(()) } else { Err(format!("{asked} messages in the time of {renewals} renewals")) }
+    });
+}
+
+/// The return of a delegation drops the kernel's pages, so a long file has to go back before it is read.
+#[test]
+fn a_long_file_stays_in_its_writers_kernel_when_another_mount_reads_it() {
+    go_first();
+    let cluster = Cluster::start();
+    let a = Mount::start_with(&cluster.addresses(), &["-o", "durable=fsync", "--metrics", "127.0.0.1:0"]);
+    let (b, bytes) = (cluster.mount(), random(1, 4 << 20));
+    let reads = || {
+        let page = a.metrics();
+        let count = page.lines().find(|line| line.contains("call_seconds_count") && line.contains("call=\"Read\""));
+        count.map(|line| line.rsplit(' ').next().unwrap().to_owned()).expect("the kernel has read")
+    };
+    let is_delegated = |name: &str| {
+        sh(a.dir(), &format!("{}baton who {name}", with_baton(&cluster.addresses()))).contains("delegated")
+    };
+    // The first file is made before the mount has a lease, and on a busy machine a lease may run out.
+    let mut tries = 0;
+    eventually_ok(Duration::from_secs(60), || {
+        tries += 1;
+        let name = tries.to_string();
+        fs::write(a.path(&name), &bytes).unwrap();
+        if !is_delegated(&name) {
+            return Err("the new file is not delegated");
+        }
+        assert!(fs::read(a.path(&name)).unwrap() == bytes);
+        let before = reads();
+        assert!(fs::read(b.path(&name)).unwrap() == bytes && fs::read(a.path(&name)).unwrap() == bytes);
+        let has_kept_pages = reads() == before;
+        OpenOptions::new().write(true).open(b.path(&name)).unwrap().write_all_at(b"new", 0).unwrap();
+        assert!(fs::read(a.path(&name)).unwrap().starts_with(b"new"));
+        has_kept_pages.then_some(()).ok_or("the kernel has read the file again")
     });
 }
