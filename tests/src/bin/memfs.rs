@@ -325,11 +325,17 @@ impl Filesystem for Memfs {
         offset: u64,
         data: &[u8],
         _write_flags: WriteFlags,
-        _flags: OpenFlags,
+        flags: OpenFlags,
         _owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        match self.state().write(ino, offset, data) {
+        let mut state = self.state();
+        // The kernel's offset for an append may be out of date if two programs have just created the file.
+        let appends = flags.0.cast_unsigned() & rustix::fs::OFlags::APPEND.bits() != 0;
+        let offset = state.node(ino).map(|node| if appends { node.attr.size } else { offset });
+        let written = offset.and_then(|offset| state.write(ino, offset, data));
+        drop(state);
+        match written {
             Ok(()) => reply.written(data.len() as u32),
             Err(errno) => reply.error(errno),
         }
