@@ -130,9 +130,12 @@ impl State {
         Ok(())
     }
 
-    fn write(&mut self, ino: INodeNo, offset: u64, data: &[u8]) -> Outcome<()> {
+    /// Writes at an offset, or without one at the end.
+    fn write(&mut self, ino: INodeNo, offset: Option<u64>, data: &[u8]) -> Outcome<()> {
+        let size = self.node(ino)?.attr.size;
+        let offset = offset.unwrap_or(size);
         let end = offset + data.len() as u64;
-        if self.node(ino)?.attr.size < end {
+        if size < end {
             self.resize(ino, end)?;
         }
         let node = self.node(ino)?;
@@ -329,13 +332,9 @@ impl Filesystem for Memfs {
         _owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let mut state = self.state();
         // The kernel's offset for an append may be out of date if two programs have just created the file.
         let appends = flags.0.cast_unsigned() & rustix::fs::OFlags::APPEND.bits() != 0;
-        let offset = state.node(ino).map(|node| if appends { node.attr.size } else { offset });
-        let written = offset.and_then(|offset| state.write(ino, offset, data));
-        drop(state);
-        match written {
+        match self.state().write(ino, (!appends).then_some(offset), data) {
             Ok(()) => reply.written(data.len() as u32),
             Err(errno) => reply.error(errno),
         }
