@@ -43,8 +43,7 @@ fn a_log_of_a_later_version_is_refused_by_name_and_left_as_it_is() {
     let mut cluster = Cluster::start();
     let mount = cluster.mount();
     sh(mount.dir(), "for n in $(seq 20); do echo $n > $n; done");
-    let leader = cluster.leader();
-    let victim = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
+    let victim = cluster.follower();
     cluster.wait_caught_up(victim, Duration::from_secs(20));
     cluster.kill(victim);
     let folder = cluster.data(victim).to_owned();

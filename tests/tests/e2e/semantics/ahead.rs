@@ -16,18 +16,21 @@ use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn mount(addresses: &str, durable: &str) -> Mount {
+pub(super) fn mount(addresses: &str, durable: &str) -> Mount {
     Mount::start_with(addresses, &["-o", &format!("durable={durable}"), "--metrics", "127.0.0.1:0"])
+}
+
+pub(super) fn is_delegated(cluster: &Cluster, mount: &Mount, name: &str) -> bool {
+    sh(mount.dir(), &format!("{}baton who {name}", with_baton(&cluster.addresses()))).contains("delegated (exclusive)")
 }
 
 /// Changes a file until it is delegated, and returns it.
 fn held_file(cluster: &Cluster, mount: &Mount, name: &str, flags: OFlags) -> File {
     let mut options = File::options();
     let mut file = options.create(true).append(true).custom_flags(flags.bits() as i32).open(mount.path(name)).unwrap();
-    let who = format!("{}baton who {name}", with_baton(&cluster.addresses()));
     eventually("the file is delegated", PATIENCE, || {
         file.write_all(b".").unwrap();
-        sh(mount.dir(), &who).contains("delegated (exclusive)").then_some(())
+        is_delegated(cluster, mount, name).then_some(())
     });
     file.sync_all().unwrap();
     file

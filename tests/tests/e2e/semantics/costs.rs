@@ -1,8 +1,9 @@
 //! Cached answers cost no message, and no round trip to another region.
 
+use super::ahead::{self, is_delegated};
 use super::caches::{get_to_know, names};
 use baton_tests::harness::{
-    Cluster, Mount, Place, baton, eventually, eventually_ok, go_first, random, sh, sum_without, with_baton,
+    Cluster, Mount, Place, baton, eventually, eventually_ok, go_first, random, sh, sum_without,
 };
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -175,7 +176,7 @@ fn mounts_of_one_region_share_what_they_know_without_a_round_trip() {
 fn a_holder_looks_at_its_own_files_without_a_message() {
     go_first();
     let cluster = Cluster::start();
-    let a = Mount::start_with(&cluster.addresses(), &["-o", "durable=fsync", "--metrics", "127.0.0.1:0"]);
+    let a = ahead::mount(&cluster.addresses(), "fsync");
     let sent = || sum_without(&a.metrics(), "baton_mount_messages_sent_total", &["renew", "alive"]);
     // The first files are made before the mount has a lease, and on a busy machine the lease may run out.
     let mut tries = 0;
@@ -197,15 +198,12 @@ fn a_holder_looks_at_its_own_files_without_a_message() {
 fn a_long_file_stays_in_its_writers_kernel_when_another_mount_reads_it() {
     go_first();
     let cluster = Cluster::start();
-    let a = Mount::start_with(&cluster.addresses(), &["-o", "durable=fsync", "--metrics", "127.0.0.1:0"]);
+    let a = ahead::mount(&cluster.addresses(), "fsync");
     let (b, bytes) = (cluster.mount(), random(1, 4 << 20));
     let reads = || {
         let page = a.metrics();
         let count = page.lines().find(|line| line.contains("call_seconds_count") && line.contains("call=\"Read\""));
         count.map(|line| line.rsplit(' ').next().unwrap().to_owned()).expect("the kernel has read")
-    };
-    let is_delegated = |name: &str| {
-        sh(a.dir(), &format!("{}baton who {name}", with_baton(&cluster.addresses()))).contains("delegated")
     };
     // The first file is made before the mount has a lease, and on a busy machine a lease may run out.
     let mut tries = 0;
@@ -213,7 +211,7 @@ fn a_long_file_stays_in_its_writers_kernel_when_another_mount_reads_it() {
         tries += 1;
         let name = tries.to_string();
         fs::write(a.path(&name), &bytes).unwrap();
-        if !is_delegated(&name) {
+        if !is_delegated(&cluster, &a, &name) {
             return Err("the new file is not delegated");
         }
         assert!(fs::read(a.path(&name)).unwrap() == bytes);
