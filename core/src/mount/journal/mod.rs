@@ -1,7 +1,7 @@
 //! # The journal: all commands of the mount, in one order
 //!
 //! A command gets its position when it enters, and is sent when all earlier ones were. If a program waits for it, it is
-//! due at once. Changes that the mount has made ahead gather for [`GATHER_US`].
+//! due at once. Changes that the mount has made ahead gather for a while: see [`pace`].
 //!
 //! ```text
 //!   applied | sent, without a reply | due: waits for its slice, or for the window | gathering
@@ -12,6 +12,7 @@
 //! * the state has a prefix of the mount's changes. So names never get ahead of bytes, whenever the mount dies;
 //! * the reply to a command shows that all earlier ones were applied as predicted.
 
+mod pace;
 mod uploads;
 
 use super::call::CallId;
@@ -22,11 +23,9 @@ use crate::meta::Op;
 use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
 use crate::types::{Cred, Ino, NodeId, SliceId};
 use bytes::Bytes;
+use pace::Pace;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use uploads::{Upload, Uploads};
-
-/// The time between two sendings of changes that nobody waits for.
-const GATHER_US: u64 = 10_000;
 
 #[derive(Default)]
 pub(super) struct Journal {
@@ -40,8 +39,7 @@ pub(super) struct Journal {
     last_own: u64,
     due: u64,
     applied: u64,
-    /// The time from which gathered changes are due.
-    gathers_until: u64,
+    pace: Pace,
     /// The data of the writes that were made ahead and are not applied yet.
     bytes: usize,
     /// The position of each object's last change.
@@ -157,8 +155,7 @@ impl Journal {
     }
 
     pub(super) fn flush_if_due(&mut self, now: u64) {
-        if self.is_gathering() && now >= self.gathers_until {
-            self.gathers_until = now + GATHER_US;
+        if self.is_gathering() && self.pace.sends(self.last - self.due, self.bytes, now) {
             self.flush();
         }
     }

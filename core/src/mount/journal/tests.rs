@@ -1,3 +1,4 @@
+use super::pace::PAUSE_MIN_US;
 use super::*;
 use crate::meta::ops::Reserve;
 use crate::types::{SessionId, Stamp};
@@ -34,8 +35,8 @@ fn the_first_change_goes_at_once_and_later_ones_gather_and_merge_in_their_order(
     for (ino, offset, len) in [(2, 1, 2), (2, 3, 3), (3, 6, 4), (2, 6, 6), (2, 0, 7)] {
         write(&mut journal, ino, offset, len);
     }
-    assert!(send(&mut journal, GATHER_US - 1).is_empty());
-    assert_eq!(send(&mut journal, GATHER_US), [5, 4, 6, 7]);
+    assert!(send(&mut journal, PAUSE_MIN_US - 1).is_empty());
+    assert_eq!(send(&mut journal, PAUSE_MIN_US), [5, 4, 6, 7]);
 }
 
 #[test]
