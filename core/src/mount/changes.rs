@@ -106,9 +106,7 @@ impl MountMachine {
 
     fn change_ahead(&mut self, id: CallId, cred: Cred, Change { answer, replay, records }: Change, mut used: Vec<Ino>) {
         used.extend(replay.made);
-        self.delegations.use_number(replay.made);
-        self.delegations.records.keep(records, self.now);
-        self.delegations.has_made(replay.made, self.now);
+        self.delegations.changed(&replay, records, self.now);
         self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay.op, &used, mount));
         replay.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));
         self.journal.record(cred, replay, used.into_iter());

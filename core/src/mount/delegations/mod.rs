@@ -29,15 +29,15 @@ use super::io::Durable;
 use super::records::Records;
 use crate::limits::{DELEGATED_AT_ONCE, INLINE_WRITE_MAX, RESERVED_AT_ONCE};
 use crate::meta::locks::FileLocks;
-use crate::meta::ops::{Delegate, Forward, Reserve, Write, WriteData};
-use crate::meta::{Answer, Memory, Op, delegation};
+use crate::meta::ops::{Delegate, Forward, Replay, Reserve, Write, WriteData};
+use crate::meta::{Answer, Key, Memory, Op, Value, delegation};
 use crate::session::Reply;
 use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Version};
 use habits::Habits;
 use lease::Lease;
 use losses::Losses;
 use predict::{is_dense, makes_an_object};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 /// The lease is renewed for this long after the last change.
@@ -132,7 +132,6 @@ impl Delegations {
 
     pub(super) fn predict(&mut self, by: (Option<SessionId>, &Cred), op: &Op, now: u64) -> Outcome {
         self.active_until = now + ACTIVE_US;
-        self.habits.count_change(matches!(op, Op::Unlink(_) | Op::Rmdir(_)));
         let made = self.number_for(op, now);
         predict::predict(&self.records, by, op, self.lease.next_stamp(now), made)
     }
@@ -141,14 +140,27 @@ impl Delegations {
         self.numbers.front().map(|free| Ino(free.start)).filter(|_| makes_an_object(op) && self.may_grow(now))
     }
 
+    /// Keeps the records of a change that the mount has made ahead.
+    pub(super) fn changed(&mut self, replay: &Replay, records: BTreeMap<Key, Option<Value>>, now: u64) {
+        self.use_number(replay.made);
+        self.records.keep(records, now);
+        self.has_made(replay.made, now);
+        self.habits.count(&replay.op, now);
+    }
+
+    /// Notes that other mounts are about to change these objects.
+    pub(super) fn others_change(&mut self, objects: &[Object]) {
+        objects.iter().for_each(|object| self.habits.interrupted(object.ino()));
+    }
+
     /// Notes that this mount has made an object, which has no locks yet.
-    pub(super) fn has_made(&mut self, made: Option<Ino>, now: u64) {
+    fn has_made(&mut self, made: Option<Ino>, now: u64) {
         if let Some(made) = made.filter(|_| self.lease.terms.has_locks) {
             self.records.keep_locks(made, FileLocks::default(), now);
         }
     }
 
-    pub(super) fn use_number(&mut self, made: Option<Ino>) {
+    fn use_number(&mut self, made: Option<Ino>) {
         if let (Some(made), Some(free)) = (made, self.numbers.front_mut()) {
             free.start = made.0 + 1;
             self.numbers.retain(|free| !free.is_empty());
@@ -163,10 +175,10 @@ impl Delegations {
         };
         // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
         let is_small = |dir| copies.cache.inode(dir).is_some_and(|dir| dir.size <= DELEGATED_AT_ONCE as u64);
-        let takes_files = self.habits.removes_a_tree() && matches!(op, Op::Unlink(_));
+        let takes_files = self.habits.is_in_a_sweep(op) && !matches!(op, Op::Rmdir(_));
         let is_useful =
             if self.records.holds(subject) { takes_files } else { matches!(op, Op::Write(_)) || is_small(subject) };
-        if subject == Ino::ROOT || !is_useful || !self.may_grow(now) || !self.habits.asks_for(subject, now) {
+        if subject == Ino::ROOT || !is_useful || !self.may_grow(now) || !self.habits.asks_for(subject, op, now) {
             return None;
         }
         let mut inos = self.used_by(op, copies);
@@ -182,6 +194,7 @@ impl Delegations {
 
     /// Returns the command for an operation that waits for the log, and pins the objects that it uses.
     pub(super) fn forward(&mut self, op: Op, used: Vec<Ino>, now: u64) -> Op {
+        self.habits.count(&op, now);
         let (held, others): (Vec<Ino>, _) = used.into_iter().partition(|ino| self.records.holds(*ino));
         let found = if op.names().is_empty() { Vec::new() } else { others };
         let is_watched = op.names().iter().any(|(dir, _)| self.habits.is_quiet(*dir, now));

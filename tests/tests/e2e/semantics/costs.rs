@@ -223,3 +223,23 @@ fn a_long_file_stays_in_its_writers_kernel_when_another_mount_reads_it() {
         has_kept_pages.then_some(()).ok_or("the kernel has read the file again")
     });
 }
+
+/// One look of another mount must not make a program wait for the log with each of its next changes.
+#[test]
+fn a_program_that_renames_all_files_gets_them_back_after_another_mounts_look() {
+    go_first();
+    let cluster = Cluster::start();
+    let (a, b) = (ahead::mount(&cluster.addresses(), "fsync"), cluster.mount());
+    // On a busy machine a lease may run out.
+    let mut tries = 0;
+    eventually("the last file is delegated", Duration::from_secs(60), || {
+        tries += 1;
+        let dir = a.folder(&tries.to_string());
+        (0..100).for_each(|number| fs::write(dir.join(number.to_string()), "text").unwrap());
+        sh(b.dir(), &format!("ls -l {tries}"));
+        (0..99).for_each(|number| fs::rename(dir.join(number.to_string()), dir.join(format!("{number}.old"))).unwrap());
+        is_delegated(&cluster, &a, &format!("{tries}/99")).then_some(())
+    });
+    assert_eq!(names(&b.path(&tries.to_string())), names(&a.path(&tries.to_string())));
+    cluster.assert_sound();
+}
