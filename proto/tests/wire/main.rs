@@ -2,5 +2,6 @@
 
 mod common;
 mod fuzz;
+mod readers;
 mod refusals;
 mod round_trip;
