@@ -41,13 +41,12 @@ mod fuzzing {
     use proptest::prelude::*;
     use proptest::strategy::ValueTree;
     use proptest::test_runner::TestRunner;
-    use std::cell::RefCell;
 
     /// The most bytes by which one mutation lengthens a message.
     const GROWTH: usize = 32;
 
     thread_local! {
-        static VALID: RefCell<(BoxedStrategy<Vec<u8>>, TestRunner)> = RefCell::new((valid(), TestRunner::default()));
+        static VALID: BoxedStrategy<Vec<u8>> = valid();
     }
 
     /// Generates valid messages, which mutations alone would take long to find.
@@ -68,7 +67,8 @@ mod fuzzing {
         let at = seed / 16 % messages.len().max(1);
         match (seed % 16, messages.get_mut(at)) {
             (0, _) | (_, None) => {
-                messages.push(VALID.with_borrow_mut(|(valid, runner)| valid.new_tree(runner).unwrap().current()));
+                // A runner counts the values that filters reject, and gives up at some number.
+                messages.push(VALID.with(|valid| valid.new_tree(&mut TestRunner::default()).unwrap().current()));
             }
             (1, Some(_)) => messages.extend_from_within(at..=at),
             (2, Some(_)) => drop(messages.remove(at)),
