@@ -2,7 +2,10 @@
 //! other. No program sees an error, and every result that they were promised is there.
 
 use baton_tests::harness::load::{Stops, assert_kept, longest_gap, repeats, under_load};
-use baton_tests::harness::{Cluster, Mount, SmallDisk, eventually, eventually_ok, folder, program, sh, sized};
+use baton_tests::harness::{
+    Cluster, Mount, SmallDisk, eventually, eventually_ok, folder, program, sh, sized, with_baton,
+};
+use rustix::io::Errno;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -293,4 +296,21 @@ fn nodes_started_anew_one_after_the_other_disturb_no_program() {
         assert_eq!(found, format!("{inserted}|{}\nok\n", inserted * (inserted - 1) / 2));
     }
     cluster.assert_sound();
+}
+
+#[test]
+fn a_read_of_bytes_that_only_a_removed_node_had_fails_and_does_not_wait() {
+    let mut cluster = Cluster::start();
+    sh(cluster.mount().dir(), "seq 200000 > file; sync file");
+    cluster.kill_all();
+    for id in [1, 2] {
+        std::fs::remove_dir_all(cluster.data(id).join("slices")).unwrap();
+        cluster.restart(id);
+    }
+    let mount = cluster.mount();
+    sh(mount.dir(), &format!("{}baton member rm 3 --lose-data", with_baton(&cluster.addresses())));
+    let file = mount.path("file");
+    let reader = std::thread::spawn(move || std::fs::read(file).map(drop));
+    eventually("the read ends", Duration::from_secs(60), || reader.is_finished().then_some(()));
+    assert_eq!(Errno::from_io_error(&reader.join().unwrap().unwrap_err()), Some(Errno::IO));
 }
