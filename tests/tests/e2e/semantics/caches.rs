@@ -2,7 +2,7 @@
 //! the other changes the answers.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, folder, go_first, number_from_env, ran_alone, sh, sh_within, sized};
+use baton_tests::harness::{Cluster, Mount, catch, folder, go_first, number_from_env, ran_alone, sh, sh_within, sized};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata, OpenOptions};
@@ -371,17 +371,22 @@ fn a_program_that_follows_a_growing_file_reads_no_zeros() {
     let (a, b) = two(&cluster);
     fs::write(a.path("log"), "the first line\n").unwrap();
     let over = AtomicBool::new(false);
-    let follow = || {
+    let positions = [0; 4].map(AtomicU64::new);
+    let follow = |position: &AtomicU64| {
         let (log, mut at, mut bytes) = (File::open(b.path("log")).unwrap(), 0, vec![0; 65_536]);
         while !over.load(Ordering::SeqCst) {
             let read = log.read_at(&mut bytes, at).unwrap();
             assert_eq!(bytes[..read].iter().position(|byte| *byte == 0), None, "zeros after byte {at}");
             at += read as u64;
+            assert!(at > 0, "the first line is missing");
+            position.store(at, Ordering::SeqCst);
         }
-        at
     };
-    let followed = thread::scope(|scope| {
-        let followers = [(); 4].map(|()| scope.spawn(follow));
+    let have_read = |size| positions.iter().all(|at| at.load(Ordering::SeqCst) == size).then_some(());
+    thread::scope(|scope| {
+        for position in &positions {
+            scope.spawn(|| follow(position));
+        }
         for _ in 0..4 {
             scope.spawn(|| {
                 while !over.load(Ordering::SeqCst) {
@@ -391,13 +396,15 @@ fn a_program_that_follows_a_growing_file_reads_no_zeros() {
         }
         let _over = Stops(&over);
         let mut log = OpenOptions::new().append(true).open(a.path("log")).unwrap();
-        for line in 0..number_from_env("BATON_CACHE_LINES", sized(200, 1_000)) {
+        for line in 0..=number_from_env("BATON_CACHE_LINES", sized(200, 1_000)) {
             log.write_all(format!("line {line}, {}\n", "x".repeat(line as usize % 60)).as_bytes()).unwrap();
+            // A mount that works ahead could write the whole log before the first read.
+            if line % 10 == 0 {
+                let size = log.metadata().unwrap().len();
+                catch("all followers reach the end of the log", Duration::from_secs(30), || have_read(size));
+            }
         }
-        over.store(true, Ordering::SeqCst);
-        followers.map(|follower| follower.join().unwrap())
     });
-    assert!(followed.iter().all(|at| *at > 1_000), "{followed:?}");
 }
 
 /// The position after an append may be wrong (docs/semantics); the size is not.
