@@ -92,6 +92,12 @@ fn calm(world: &mut World) {
         auditor.start(&mut world.scene);
     }
     audit(world, at);
+    // The auditor asks for a lease for ten seconds after its last question.
+    let has_lease = |world: &World| world.mounts[at].renewals_in_vain() == 0;
+    world.run_until(world.scene.now + CALM_US, has_lease);
+    if world.scene.failure.is_none() && !has_lease(world) {
+        return world.scene.fail(format!("mount {at} gets no lease on copies in the calm"));
+    }
     let deadline = world.scene.now + world.nodes.time_to_find_damage() + CALM_US;
     loop {
         let step = world.scene.now + 1_000_000;

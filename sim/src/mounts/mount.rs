@@ -230,6 +230,11 @@ impl Mount {
         self.computer.start_audit(scene, &self.shell)
     }
 
+    /// Returns the number of renewals that the mount has sent since its last lease on copies.
+    pub(crate) fn renewals_in_vain(&self) -> u64 {
+        self.shell.renewals_in_vain
+    }
+
     /// Whether every living process has finished its work.
     pub(crate) fn is_idle(&self) -> bool {
         !self.is_running() || self.computer.is_idle()

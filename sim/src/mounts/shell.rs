@@ -20,6 +20,8 @@ pub(super) struct Shell {
     stream: Option<u64>,
     /// The time of the last message from the node.
     heard: u64,
+    /// The number of renewals that were sent since the last lease came.
+    pub(super) renewals_in_vain: u64,
     mistakes: Mistakes,
 }
 
@@ -38,6 +40,7 @@ impl Shell {
             frozen_until: 0,
             stream: None,
             heard: 0,
+            renewals_in_vain: 0,
             mistakes: Mistakes::default(),
         }
     }
@@ -121,6 +124,7 @@ impl Shell {
 
     pub(super) fn send(&mut self, scene: &mut Scene, message: ToNode) {
         let Some(stream) = self.stream else { return };
+        self.renewals_in_vain += u64::from(matches!(message, ToNode::Renew { .. }));
         if let ToNode::Commands(commands) = &message {
             for command in commands {
                 if is_replayed_lock(&command.op) {
@@ -146,6 +150,7 @@ impl Shell {
         self.heard = scene.now;
         match &message {
             ToMount::Answer { facts, .. } if !facts.is_empty() => scene.count("copies given"),
+            ToMount::Lease { .. } => self.renewals_in_vain = 0,
             ToMount::Reclaim(_) => scene.count("delegations recalled"),
             ToMount::Recall(_) => scene.count("copies recalled"),
             _ => {}

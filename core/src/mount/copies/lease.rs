@@ -54,10 +54,11 @@ impl Lease {
     }
 
     /// Takes the answer to a renewal that was sent then. The lease ends at `latest` at the latest.
+    ///
+    /// A lease counts even if it is over already. The mount has to report its end, or the node would give no new one.
     pub(crate) fn came(&mut self, sent: u64, lasts: u64, latest: u64, now: u64) {
-        let until = lease_end(sent, lasts).min(latest);
-        if sent <= now && until > now {
-            self.until = self.until.max(until);
+        if sent <= now {
+            self.until = self.until.max(lease_end(sent, lasts).min(latest)).max(1);
         }
     }
 

@@ -150,6 +150,15 @@ fn known_answers_last_until_the_lease_ends() {
     assert!(!s.knows(&stat()));
 }
 
+/// The node renews no lease that has run out, unless the mount says that it has no copies.
+#[test]
+fn a_lease_that_is_over_when_it_comes_ends_like_any_other() {
+    let mut s = Script::connected();
+    s.says(ToMount::Lease { sent: s.now, lasts: 1_000, date: TODAY, delegates: false });
+    s.wait(1);
+    assert_eq!(s.told(), [ToNode::Empty]);
+}
+
 #[test]
 fn a_recall_is_answered_when_the_kernel_has_forgotten() {
     let mut s = Script::leased(&stat());
