@@ -142,16 +142,17 @@ pub const REACH_NAMES_MAX: usize = 256;
 /// The time for which a renewal lets a mount use its delegations (microseconds).
 pub const DELEGATION_LEASE_US: u64 = 2_000_000;
 
-/// The most objects that one command delegates or returns, and the most names of a directory that can be delegated.
-/// All their records travel in one reply.
+/// The most objects that one command delegates or returns, and the most names that come with them. All their records
+/// travel in one reply.
 pub const DELEGATED_AT_ONCE: usize = 1_024;
 
 /// The number of inode numbers that a session reserves at a time: enough for two full journals.
 pub const RESERVED_AT_ONCE: u64 = 8_192;
 
-/// The most objects that a mount keeps delegated, and the most names in them: about 40 MB of its memory.
+/// The most objects that a mount keeps delegated, and the names in them for which it has room however small its cache
+/// is: about 40 MB of its memory.
 pub const DELEGATED_MAX: usize = 32_768;
-pub const DELEGATED_NAMES_MAX: usize = 131_072;
+pub const DELEGATED_NAMES_MIN: usize = 131_072;
 
 /// The most commands in a mount's journal, and their bytes. An `fsync` and a recall wait for all of them.
 pub const JOURNAL_COMMANDS_MAX: usize = 4_096;

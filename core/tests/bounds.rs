@@ -166,6 +166,7 @@ impl World {
             replay.into(),
             Reserve {}.into(),
             Delegate { inos: many.clone() }.into(),
+            DelegateLarge { dir }.into(),
             Return { dirs: many, others: Vec::new() }.into(),
             Forward { op: Box::new(copy.clone().into()), made: None, held: vec![ino], found: Vec::new() }.into(),
             SetAttr { size: Some(0), ..nothing.clone() }.into(),

@@ -4,17 +4,18 @@ use crate::bad::{BadMessage, Why};
 use crate::field::{Field, at_most, messages, need};
 use crate::v1;
 use baton_core::limits::{DELEGATED_AT_ONCE, REPLAYED_WRITE_MAX};
-use baton_core::meta::ops::{Delegate, Forward, GetTerms, Replay, Reserve, Return, WriteData};
+use baton_core::meta::ops::{Delegate, DelegateLarge, Forward, GetTerms, Replay, Reserve, Return, WriteData};
 use baton_core::meta::{Op, Terms};
 
 messages! {
     Reserve = v1::Reserve {};
     Delegate = v1::Delegate { inos } if delegate_fits;
+    DelegateLarge = v1::DelegateLarge { dir };
     Replay = v1::Replay { op, stamp, made, merged, outcome } if replay_fits;
     Forward = v1::Forward { op, made, held, found } if forward_fits;
     Return = v1::Return { dirs, others } if return_fits;
     GetTerms = v1::GetTerms {};
-    Terms = v1::Terms { lasts, date, has_rules, has_locks };
+    Terms = v1::Terms { lasts, date, has_rules, has_locks, has_large };
 }
 
 fn delegate_fits(op: &Delegate) -> Result<(), BadMessage> {

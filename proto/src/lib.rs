@@ -61,7 +61,7 @@ pub mod v1 {
 
 /// The newest version that this build speaks. This number is raised when an older build could misunderstand a newer
 /// one, on the wire, in a log entry or in the state.
-pub const FORMAT_VERSION: u32 = 18;
+pub const FORMAT_VERSION: u32 = 19;
 
 /// The oldest version that this build speaks, and in which it can still write and apply entries.
 pub const FORMAT_OLDEST: u32 = 13;

@@ -2,7 +2,7 @@
 
 use crate::planted::Planted;
 use crate::rng::mix;
-use baton_core::protocol::{DELEGATES, DELEGATES_LOCKS, LIMITS_BYTES};
+use baton_core::protocol::{DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, LIMITS_BYTES};
 
 /// The size of a disk that never gets full by itself.
 pub(crate) const ROOMY: u64 = 1 << 40;
@@ -76,7 +76,8 @@ impl Plan {
 
     /// Returns this plan with mounts that work ahead.
     pub fn working_ahead(self) -> Plan {
-        let oldest_build = [DELEGATES, LIMITS_BYTES, DELEGATES_LOCKS, DELEGATES_LOCKS][draw(self.seed, 12, 4) as usize];
+        let older = [DELEGATES, LIMITS_BYTES, DELEGATES_LOCKS].get(draw(self.seed, 12, 8) as usize);
+        let oldest_build = older.copied().unwrap_or(DELEGATES_LARGE);
         let (think_us, locks_at_home) = (10_000 + self.think_us / 4, draw(self.seed, 13, 2) == 0);
         Plan { ahead: true, think_us, disk: ROOMY, locks_at_home, oldest_build, ..self }
     }

@@ -68,6 +68,8 @@ pub struct Terms {
     pub has_rules: bool,
     /// Whether delegations cover locks.
     pub has_locks: bool,
+    /// Whether large directories can be delegated.
+    pub has_large: bool,
 }
 
 /// An entry of a listing. The caller adds `.` and `..` itself.

@@ -59,10 +59,8 @@ impl<S: Store + ?Sized> Txn<'_, S> {
                 Err(Stop::Errno(_)) => may_use(op.ino, WRITE)?,
                 read => read?,
             },
-            Op::Reserve(_) | Op::Delegate(_) | Op::Replay(_) | Op::Forward(_) if !rights.may_work_ahead() => {
-                return Err(Errno::EPERM.into());
-            }
-            Op::Reserve(_) | Op::Delegate(_) => {}
+            _ if op.is_about_delegations() && !rights.may_work_ahead() => return Err(Errno::EPERM.into()),
+            Op::Reserve(_) | Op::Delegate(_) | Op::DelegateLarge(_) => {}
             Op::Replay(_) | Op::Forward(_) => self.may_do(rights, op.plain())?,
             Op::SetAttr(op) => may_use(op.ino, if op.size.is_some() { WRITE } else { REACH })?,
             Op::Write(op) => may_use(op.ino, WRITE)?,

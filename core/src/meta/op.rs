@@ -45,7 +45,7 @@ operations! {
         SetAttr, Create, Mknod, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, Write, Fallocate, CopyRange, SetXattr,
         RemoveXattr, Reap, Settle, PlaceSlice, Merge, Lock, Unlock, CancelLock, ForgetBroken, BreakLocks, CreateWhole,
         PlaceFiles,
-        Reserve, Delegate, Replay, Forward, Return,
+        Reserve, Delegate, Replay, Forward, Return, DelegateLarge,
     }
 }
 
@@ -67,7 +67,16 @@ impl Op {
     }
 
     pub fn is_about_delegations(&self) -> bool {
-        matches!(self, Op::Reserve(_) | Op::Delegate(_) | Op::Replay(_) | Op::Forward(_) | Op::Return(_))
+        self.delegates().is_some() || matches!(self, Op::Reserve(_) | Op::Replay(_) | Op::Forward(_) | Op::Return(_))
+    }
+
+    /// Returns the existing objects whose delegation the operation asks for, if it is such a request.
+    pub fn delegates(&self) -> Option<&[Ino]> {
+        match self {
+            Op::Delegate(take) => Some(&take.inos),
+            Op::DelegateLarge(take) => Some(std::slice::from_ref(&take.dir)),
+            _ => None,
+        }
     }
 
     /// Returns the file whose bytes the operation changes, if it names the file by its number.

@@ -41,8 +41,9 @@ impl Op {
             touched.extend(forward.found.iter().copied().map(Object::Whole));
         }
         match if let Op::Forward(forward) = self { &forward.op } else { self } {
-            Op::Delegate(op) => {
-                touched.extend(op.inos.iter().flat_map(|ino| Object::all_of(*ino)).map(|all| all.start))
+            op @ (Op::Delegate(_) | Op::DelegateLarge(_)) => {
+                let inos = op.delegates().into_iter().flatten();
+                touched.extend(inos.flat_map(|ino| Object::all_of(*ino)).map(|all| all.start))
             }
             // Nobody has copies of delegated objects. But a command that has looked up a name in a delegated directory may
             // have found the wrong object, and must not be applied after the return.

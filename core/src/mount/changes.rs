@@ -11,7 +11,7 @@ use super::call::{Call, CallId, Done, Running};
 use super::delegations::{Change, Outcome, Report};
 use super::io::{Durable, Output};
 use super::kernel::FEW_LEAVING;
-use super::under_way::{JOURNAL, RENEWAL};
+use super::under_way::{JOURNAL, LOADING, RENEWAL};
 use crate::meta::Op;
 use crate::meta::ops::GetTerms;
 use crate::session::Reply;
@@ -134,6 +134,10 @@ impl MountMachine {
         if self.session.is_up() && self.delegations.renews(!self.journal.is_applied(), now) {
             self.session.withdraw_question(RENEWAL);
             self.ask_node(RENEWAL, Cred::ROOT, GetTerms {}.into(), false);
+        }
+        if let Some(page) = self.delegations.next_page() {
+            self.session.withdraw_question(LOADING);
+            self.ask_node(LOADING, Cred::ROOT, page, false);
         }
         if let Some(request) = self.delegations.reserve(now) {
             self.journal.push(JOURNAL, Cred::ROOT, request);

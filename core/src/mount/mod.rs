@@ -93,7 +93,7 @@ pub struct MountMachine {
 /// The shell's side.
 impl MountMachine {
     pub fn new(config: Config) -> MountMachine {
-        MountMachine {
+        let mut machine = MountMachine {
             now: 0,
             out: Vec::new(),
             session: Session::new(config.client, config.nonce),
@@ -107,11 +107,19 @@ impl MountMachine {
             journal: Journal::default(),
             kernel: Kernel::default(),
             hearing: Hearing::new(config.patience),
-        }
+        };
+        machine.set_caching(Caching::default());
+        machine
     }
 
     pub fn set_caching(&mut self, caching: Caching) {
         self.copies.caching = caching;
+        self.delegations.records.cache_bytes = caching.bytes;
+    }
+
+    /// Lowers the number of names above which a directory counts as large. The simulator has only small ones.
+    pub fn set_names_at_once(&mut self, names: usize) {
+        self.delegations.loading.page = names;
     }
 
     /// Sets which calls wait for the disks. After a change to [`Durable::Op`], all delegations are returned.

@@ -8,7 +8,7 @@ use super::ahead::NOBODY;
 use super::call::{CallId, Want};
 use super::kernel::Kernel;
 use super::session::Question;
-use super::under_way::{READ_AHEAD, RENEWAL};
+use super::under_way::{LOADING, READ_AHEAD, RENEWAL};
 use crate::meta::ops::{Lookup, LookupName, Open};
 use crate::meta::{Answer, Fact, Key, Query, Record, Value};
 use crate::session::Reply;
@@ -100,6 +100,10 @@ impl MountMachine {
             self.copies.is_heard(said);
             return self.delegations.lease.came(*terms, now);
         }
+        if call == LOADING {
+            self.delegations.page_came(reply, now);
+            return self.wake();
+        }
         if let (READ_AHEAD, Query::ReadLayout(guess)) = (call, &query) {
             return self.layout_came(guess, reply);
         }
@@ -149,7 +153,7 @@ impl MountMachine {
     }
 
     pub(super) fn cover_name(&mut self, dir: Ino, name: &Name) {
-        if self.delegations.records.holds(dir) {
+        if self.delegations.records.has_all_names_of(dir) {
             let entry = self.delegations.records.found_by(dir, name).map(Value::Entry);
             self.cover(Object::Entry(dir, name.clone()), Some(Record::Value(Key::Entry(dir, name.clone()), entry)));
         }
@@ -158,7 +162,7 @@ impl MountMachine {
     fn cover(&mut self, object: Object, record: Option<Record>) {
         let renews_record = record.is_some() && self.copies.cache.holds(&object);
         if renews_record || self.delegations.covers(object.ino()) && !self.kernel.is_leaving(&object) {
-            self.delegations.records.is_used(object.ino(), self.now);
+            self.delegations.records.is_read(object.ino(), self.now);
             self.copies.take_own(object, record, self.now);
         }
     }

@@ -4,17 +4,26 @@
 //! These records are the truth, and the nodes' state follows them. The mount keeps neither the bytes of files nor
 //! extended attributes: it reads them from a node, when the journal has brought them there.
 
-use crate::limits::{DELEGATED_MAX, DELEGATED_NAMES_MAX};
+use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;
 use crate::meta::{Entry, Fault, Inode, Key, Store, Value};
 use crate::types::{Cookie, Ino, Kind, Name};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
+
+/// The memory that a short name takes.
+const NAME_BYTES: usize = 128;
 
 #[derive(Default)]
 pub(super) struct Records {
     objects: BTreeMap<Ino, Box<Delegated>>,
     names: usize,
+    /// The size of the mount's cache. The names may take as much memory again.
+    pub(super) cache_bytes: usize,
+    /// The directory whose names are still being listed.
+    pub(super) incomplete: Option<Ino>,
+    /// The names of a large directory that was returned. They are freed in steps.
+    ended: (btree_map::IntoIter<Name, Entry>, btree_map::IntoIter<Reverse<Cookie>, Name>),
     /// The objects whose records a command under way may bring or change.
     pub(super) pinned: BTreeSet<Ino>,
     /// The pinned objects with a later command about locks. The locks that come with the reply are out of date.
@@ -47,12 +56,20 @@ impl Records {
 
     /// Whether calls that use this object have to wait.
     pub(super) fn is_busy(&self, ino: Ino) -> bool {
-        self.pinned.contains(&ino) || self.are_closed && self.holds(ino)
+        self.pinned.contains(&ino) || self.incomplete == Some(ino) || self.are_closed && self.holds(ino)
     }
 
     /// Whether the records take more than this many eighths of their room.
     pub(super) fn fill(&self, eighths: usize) -> bool {
-        self.objects.len() > DELEGATED_MAX / 8 * eighths || self.names > DELEGATED_NAMES_MAX / 8 * eighths
+        self.objects.len() > DELEGATED_MAX / 8 * eighths || self.names > self.names_max() / 8 * eighths
+    }
+
+    pub(super) fn have_room_for(&self, names: usize) -> bool {
+        self.names + names < self.names_max()
+    }
+
+    fn names_max(&self) -> usize {
+        DELEGATED_NAMES_MIN.max(self.cache_bytes / NAME_BYTES)
     }
 
     pub(super) fn inode(&self, ino: Ino) -> Option<&Inode> {
@@ -63,10 +80,20 @@ impl Records {
         self.objects.get(&dir)?.entries.get(name).copied()
     }
 
-    /// Returns the objects in a directory, without its subdirectories.
-    pub(super) fn files_in(&self, dir: Ino) -> impl Iterator<Item = Ino> {
-        let entries = self.objects.get(&dir).into_iter().flat_map(|dir| dir.entries.values());
-        entries.filter(|entry| entry.kind != Kind::Directory).map(|entry| entry.ino)
+    pub(super) fn has_all_names_of(&self, dir: Ino) -> bool {
+        self.objects.get(&dir).is_some_and(|dir| dir.entries.len() as u64 == dir.inode.size)
+    }
+
+    pub(super) fn entries_in(&self, dir: Ino) -> impl Iterator<Item = Entry> {
+        self.objects.get(&dir).into_iter().flat_map(|dir| dir.entries.values().copied())
+    }
+
+    /// Returns the entries after a name in the listing, and then those before it: one request's worth of each.
+    pub(super) fn entries_near(&self, dir: Ino, name: &Name) -> Vec<Entry> {
+        let (Some(entry), Some(dir)) = (self.found_by(dir, name), self.objects.get(&dir)) else { return Vec::new() };
+        let after = dir.listing.range(Reverse(entry.cookie)..).take(DELEGATED_AT_ONCE);
+        let before = dir.listing.range(..Reverse(entry.cookie)).rev().take(DELEGATED_AT_ONCE);
+        after.chain(before).filter_map(|(_, name)| dir.entries.get(name).copied()).collect()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Ino, &Delegated)> {
@@ -75,6 +102,14 @@ impl Records {
 
     pub(super) fn is_used(&mut self, ino: Ino, now: u64) {
         self.objects.entry(ino).and_modify(|object| object.used = now);
+    }
+
+    /// Notes that a program has looked at an object. That does not keep a large directory here, because readers are
+    /// faster with the copies that listings bring.
+    pub(super) fn is_read(&mut self, ino: Ino, now: u64) {
+        if let Some(object) = self.objects.get_mut(&ino).filter(|object| object.entries.len() <= DELEGATED_AT_ONCE) {
+            object.used = now;
+        }
     }
 
     /// Keeps the changes of inodes, names and locks. An inode comes first.
@@ -100,7 +135,8 @@ impl Records {
         }
     }
 
-    fn keep_name(&mut self, dir: Ino, name: Name, entry: Option<Entry>) {
+    pub(super) fn keep_name(&mut self, dir: Ino, name: Name, entry: Option<Entry>) {
+        self.free_some(1);
         let Some(dir) = self.objects.get_mut(&dir) else { return };
         if let Some(old) = dir.entries.remove(&name) {
             dir.listing.remove(&Reverse(old.cookie));
@@ -133,7 +169,20 @@ impl Records {
     pub(super) fn remove(&mut self, ino: Ino) -> Option<Kind> {
         let object = self.objects.remove(&ino)?;
         self.names -= object.entries.len();
+        self.incomplete.take_if(|dir| *dir == ino);
+        if object.entries.len() > FORGOTTEN_AT_ONCE.max(self.ended.0.len()) {
+            self.ended = (object.entries.into_iter(), object.listing.into_iter());
+        }
         Some(object.inode.kind)
+    }
+
+    pub(super) fn free_ended(&mut self) {
+        self.free_some(FORGOTTEN_AT_ONCE);
+    }
+
+    fn free_some(&mut self, names: usize) {
+        self.ended.0.by_ref().take(names).for_each(drop);
+        self.ended.1.by_ref().take(names).for_each(drop);
     }
 
     fn usable(&self, ino: Ino) -> Option<&Delegated> {

@@ -15,6 +15,8 @@ pub(super) const JOURNAL: CallId = CallId(u64::MAX - 1);
 pub(super) const RENEWAL: CallId = CallId(u64::MAX - 2);
 /// The call of the layouts that are asked for ahead.
 pub(super) const READ_AHEAD: CallId = CallId(u64::MAX - 3);
+/// The call that lists a large directory for its holder.
+pub(super) const LOADING: CallId = CallId(u64::MAX - 4);
 
 /// Whether a program made this call and waits for its outcome.
 pub(super) fn is_a_programs(id: CallId) -> bool {

@@ -78,6 +78,9 @@ pub const LIMITS_BYTES: u32 = 17;
 /// The first version in which a delegation covers the locks of its object.
 pub const DELEGATES_LOCKS: u32 = 18;
 
+/// The first version in which a directory of any size can be delegated.
+pub const DELEGATES_LARGE: u32 = 19;
+
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.
 pub(crate) const UNNAMED: u32 = 9;

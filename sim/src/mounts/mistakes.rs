@@ -130,8 +130,8 @@ impl Mistakes {
                 }
             }
             Planted::DelegatedDespiteCopies => {
-                if let Some(Command { op: Op::Delegate(take), .. }) = commands.last() {
-                    scene.evidence.delegating = take.inos.clone();
+                if let Some(inos) = commands.last().and_then(|last| last.op.delegates()) {
+                    scene.evidence.delegating = inos.to_vec();
                 }
             }
             _ => {}

@@ -4,6 +4,7 @@ use super::mistakes::{Heard, Mistakes, is_replayed_lock};
 use crate::clock::Clock;
 use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
+use baton_core::meta::Op;
 use baton_core::mount::{Caching, Config, Durable, Forget, Input, MountMachine, Output, Patience};
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::SessionId;
@@ -56,6 +57,10 @@ impl Shell {
         }
         if scene.plan.ahead && !nonce.is_multiple_of(7) {
             machine.set_durable(Durable::Fsync);
+        }
+        if nonce.is_multiple_of(3) {
+            // Most directories count as large, and take several pages.
+            machine.set_names_at_once(2);
         }
         self.incarnation += 1;
         self.frozen_until = 0;
@@ -127,6 +132,9 @@ impl Shell {
         self.renewals_in_vain += u64::from(matches!(message, ToNode::Renew { .. }));
         if let ToNode::Commands(commands) = &message {
             for command in commands {
+                if matches!(command.op, Op::DelegateLarge(_)) {
+                    scene.count("large directory asked for");
+                }
                 if is_replayed_lock(&command.op) {
                     // This is no change of the tree, and ends with the session anyway.
                     scene.count("lock decided by a mount");

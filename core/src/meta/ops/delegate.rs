@@ -53,6 +53,24 @@ impl Step for Delegate {
     }
 }
 
+/// Delegates a directory of any size to the session, if it is free. The answer has its inode and none of its names. The
+/// holder lists them before it changes anything.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DelegateLarge {
+    pub dir: Ino,
+}
+
+impl Step for DelegateLarge {
+    fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, _cred: &Cred) -> Run<Answer> {
+        let Some(inode) = free(txn, self.dir)?.filter(|inode| inode.kind == Kind::Directory) else {
+            return Ok(Answer::Done);
+        };
+        txn.change_held(|held| _ = held.insert(self.dir))?;
+        let records = encode(&vec![(Key::Inode(self.dir), Some(Value::Inode(inode)))])?;
+        Ok(Answer::Records { answer: Box::new(Answer::Done), records })
+    }
+}
+
 /// Returns an object if it can be delegated. The root cannot, because every path of every mount leads through it.
 fn free<S: Store + ?Sized>(txn: &Txn<'_, S>, ino: Ino) -> Run<Option<Inode>> {
     if ino == Ino::ROOT || txn.holder(ino).is_some() || locks::is_broken(txn, txn.session.ok_or(Errno::EPERM)?, ino)? {

@@ -5,8 +5,8 @@ use super::held::{Held, Times};
 use super::listed::Listed;
 use super::page::Rest;
 use crate::limits::FORGOTTEN_AT_ONCE;
-use crate::meta::{Fact, Inode, Key, Record, Value};
-use crate::types::{Ino, Kind, Object};
+use crate::meta::{Entry, Fact, Inode, Key, Record, Value};
+use crate::types::{Ino, Object};
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Range;
 
@@ -86,12 +86,11 @@ impl Cache {
         held.map(|(object, _)| object.clone()).chain(file).chain(names)
     }
 
-    /// Returns the known objects in a directory, without its subdirectories.
-    pub(crate) fn files_in(&self, dir: Ino) -> impl Iterator<Item = Ino> {
+    /// Returns the known entries of a directory.
+    pub(crate) fn entries_in(&self, dir: Ino) -> impl Iterator<Item = Entry> {
         let [.., names] = Object::all_of(dir);
         let entries = self.held.range(names).filter_map(|(_, held)| held.entry());
-        let entries = entries.chain(self.listed.names_in(dir).map(|(_, entry)| entry));
-        entries.filter(|entry| entry.kind != Kind::Directory).map(|entry| entry.ino)
+        entries.chain(self.listed.names_in(dir).map(|(_, entry)| entry)).copied()
     }
 
     /// Returns the value under a key, if it is known. `object` returns the object whose copy has to protect it.

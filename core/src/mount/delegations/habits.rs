@@ -5,11 +5,11 @@
 //!
 //! For a directory, that pause ends early after a streak of changes that no other mount has interrupted: these have
 //! cost more than a delegation by then. Each recall makes the streak four times as long, unless the delegation had paid
-//! off.
+//! off. A large directory costs more, so it takes a streak in proportion to its size.
 
 use crate::meta::Op;
 use crate::types::Ino;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The time in which a second change counts.
 const SECOND_CHANGE_US: u64 = 10_000_000;
@@ -17,17 +17,30 @@ const SECOND_CHANGE_US: u64 = 10_000_000;
 const QUIET_US: u64 = 1_000_000;
 const DOUBLINGS: u32 = 5;
 /// The streak that ends the first pause, and the number of changes with which a delegation has paid off.
-const STREAK: u32 = 8;
-const PAID_OFF: u32 = 256;
+const STREAK: usize = 8;
+const PAID_OFF: usize = 256;
+/// A large directory takes a streak of one change for this many names. Listing them costs less than a commit.
+const NAMES_FOR_A_CHANGE: usize = 256;
 /// After this many removals or renames in a row, the program is taken to go through whole directories.
-const SWEEP: u32 = 8;
+const SWEEP: usize = 8;
+/// The pause that ends a sweep, and the most directories that it remembers.
+const SWEEP_US: u64 = 1_000_000;
+const EMPTIED_MAX: usize = 16;
 const HABITS_MAX: usize = 16_384;
 
 #[derive(Default)]
 pub(super) struct Habits {
     of: BTreeMap<Ino, Habit>,
-    /// The number of removals and renames since any other change.
-    swept: u32,
+    sweep: Sweep,
+}
+
+/// The removals and renames since any other change.
+#[derive(Default)]
+struct Sweep {
+    changes: usize,
+    until: u64,
+    /// The latest directories that have lost a subdirectory.
+    emptied: VecDeque<Ino>,
 }
 
 #[derive(Default)]
@@ -37,8 +50,10 @@ struct Habit {
     asked_until: u64,
     quiet_until: u64,
     recalls: u32,
-    /// This mount's changes of a directory since the pause began or ended, or since another mount's change.
-    streak: u32,
+    /// This mount's changes of a directory since the last recall, or since another mount's change.
+    streak: usize,
+    /// The changes that were made ahead since the last recall.
+    served: usize,
 }
 
 impl Habits {
@@ -55,13 +70,21 @@ impl Habits {
 
     /// Notes a change of this mount.
     pub(super) fn count(&mut self, op: &Op, now: u64) {
-        self.swept = if takes_a_name_away(op) { self.swept.saturating_add(1) } else { 0 };
-        for (dir, _) in op.names() {
+        self.sweep.count(op, now);
+        for dir in directories_of(op) {
             let Some(habit) = self.of.get_mut(&dir) else { continue };
-            habit.streak = habit.streak.saturating_add(1);
+            habit.streak += 1;
             if now < habit.quiet_until && habit.streak >= STREAK << (2 * (habit.recalls - 1)) {
-                (habit.quiet_until, habit.streak) = (now, 0);
+                habit.quiet_until = now;
             }
+        }
+    }
+
+    /// Notes a change that this mount has made ahead.
+    pub(super) fn count_ahead(&mut self, op: &Op, now: u64) {
+        self.count(op, now);
+        for dir in directories_of(op) {
+            self.of.entry(dir).and_modify(|habit| habit.served += 1);
         }
     }
 
@@ -71,18 +94,39 @@ impl Habits {
     }
 
     /// Whether an operation is probably followed by the same one for each name in its directory.
-    pub(super) fn is_in_a_sweep(&self, op: &Op) -> bool {
-        self.swept >= SWEEP && takes_a_name_away(op)
+    pub(super) fn is_in_a_sweep(&self, op: &Op, now: u64) -> bool {
+        self.sweep.changes >= SWEEP && now < self.sweep.until && takes_a_name_away(op)
+    }
+
+    /// Returns the number of changes in the sweep so far.
+    pub(super) fn swept(&self) -> usize {
+        self.sweep.changes
+    }
+
+    /// Whether the sweep has removed a subdirectory of this directory.
+    pub(super) fn is_being_emptied(&self, dir: Ino) -> bool {
+        self.sweep.emptied.contains(&dir)
     }
 
     /// Notes a change that waits for the log. Returns whether the mount asks for the object first.
     pub(super) fn asks_for(&mut self, ino: Ino, op: &Op, now: u64) -> bool {
-        let at_once = self.is_in_a_sweep(op);
+        let at_once = self.is_in_a_sweep(op, now);
         let habit = self.of(ino);
         let is_second = now < std::mem::replace(&mut habit.changing_until, now + SECOND_CHANGE_US);
         let asks = (is_second || at_once) && now >= habit.asked_until.max(habit.quiet_until);
         if asks {
             habit.asked_until = now + QUIET_US;
+        }
+        asks
+    }
+
+    /// Does the same for a large directory with this many names.
+    pub(super) fn asks_for_large(&mut self, dir: Ino, names: usize, now: u64) -> bool {
+        let habit = self.of(dir);
+        habit.changing_until = now + SECOND_CHANGE_US;
+        let asks = habit.streak >= (1 + names / NAMES_FOR_A_CHANGE) << habit.recalls;
+        if asks {
+            habit.streak = 0;
         }
         asks
     }
@@ -94,9 +138,10 @@ impl Habits {
 
     pub(super) fn leave_alone(&mut self, ino: Ino, now: u64) {
         let habit = self.of(ino);
-        let streak = std::mem::take(&mut habit.streak);
+        habit.streak = 0;
+        let served = std::mem::take(&mut habit.served);
         if now >= habit.quiet_until {
-            if streak >= PAID_OFF {
+            if served >= PAID_OFF {
                 habit.recalls = 0;
             }
             habit.quiet_until = now + (QUIET_US << habit.recalls);
@@ -109,6 +154,27 @@ impl Habits {
     }
 }
 
+impl Sweep {
+    fn count(&mut self, op: &Op, now: u64) {
+        if now >= self.until || !takes_a_name_away(op) {
+            *self = Sweep::default();
+        }
+        if takes_a_name_away(op) {
+            (self.changes, self.until) = (self.changes + 1, now + SWEEP_US);
+        }
+        if let Op::Rmdir(rmdir) = op
+            && !self.emptied.contains(&rmdir.dir)
+        {
+            self.emptied.truncate(EMPTIED_MAX - 1);
+            self.emptied.push_front(rmdir.dir);
+        }
+    }
+}
+
+fn directories_of(op: &Op) -> BTreeSet<Ino> {
+    op.names().into_iter().map(|(dir, _)| dir).collect()
+}
+
 fn takes_a_name_away(op: &Op) -> bool {
     match op {
         Op::Rename(rename) => rename.dir == rename.new_dir,
@@ -119,14 +185,17 @@ fn takes_a_name_away(op: &Op) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::ops::Mkdir;
+    use crate::meta::ops::{Mkdir, Rmdir};
     use crate::types::Name;
 
     const DIR: Ino = Ino(2);
 
-    fn change(habits: &mut Habits, times: u32) {
-        let op = Mkdir { dir: DIR, name: Name::first(), mode: 0 }.into();
-        (0..times).for_each(|_| habits.count(&op, 1));
+    fn mkdir() -> Op {
+        Mkdir { dir: DIR, name: Name::first(), mode: 0 }.into()
+    }
+
+    fn change(habits: &mut Habits, times: usize) {
+        (0..times).for_each(|_| habits.count(&mkdir(), 1));
     }
 
     /// Recalls the directory, and returns the number of changes until it may be asked for again.
@@ -139,8 +208,33 @@ mod tests {
     fn each_recall_makes_the_streak_longer_unless_the_delegation_has_paid_off() {
         let mut habits = Habits::default();
         assert_eq!([(); 6].map(|()| pause(&mut habits)), [8, 32, 128, 512, 2_048, 2_048]);
-        change(&mut habits, PAID_OFF);
+        (0..PAID_OFF).for_each(|_| habits.count_ahead(&mkdir(), 1));
         assert_eq!(pause(&mut habits), 8);
+    }
+
+    #[test]
+    fn a_large_directory_takes_a_streak_that_grows_with_its_size_and_with_each_recall() {
+        let mut habits = Habits::default();
+        let streak = |habits: &mut Habits, names| {
+            (0..10_000)
+                .take_while(|_| (!habits.asks_for_large(DIR, names, 1)).then(|| change(habits, 1)).is_some())
+                .count()
+        };
+        assert_eq!([2_000, 100_000].map(|names| streak(&mut habits, names)), [8, 391]);
+        habits.leave_alone(DIR, 1);
+        assert_eq!(streak(&mut habits, 100_000), 782);
+    }
+
+    #[test]
+    fn a_pause_or_another_change_ends_a_sweep() {
+        let rmdir = Rmdir { dir: DIR, name: Name::first() }.into();
+        for (op, now) in [(&mkdir(), 1), (&rmdir, 1 + SWEEP_US)] {
+            let mut habits = Habits::default();
+            (0..SWEEP).for_each(|_| habits.count(&rmdir, 1));
+            assert!(habits.is_in_a_sweep(&rmdir, 1) && habits.is_being_emptied(DIR));
+            habits.count(op, now);
+            assert!(!habits.is_in_a_sweep(&rmdir, now));
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use super::Delegations;
 use crate::limits::DELEGATED_AT_ONCE;
+use crate::meta::Inode;
 use crate::meta::ops::Return;
 use crate::mount::io::Durable;
 use crate::mount::records::Delegated;
@@ -44,10 +45,11 @@ impl Delegations {
             if let Some(inode) = self.records.inode(ino) {
                 self.habits.leave_alone(inode.parent, now);
             }
-            self.leaving.extend(self.records.files_in(ino).filter(|file| self.records.holds(*file)));
         }
         if !inos.is_empty() {
-            self.let_go(|object| object.used + WITH_A_RECALL_US <= now);
+            let inos = BTreeSet::from_iter(inos);
+            let is_neighbour = |file: &Inode| file.kind != Kind::Directory && inos.contains(&file.parent);
+            self.let_go(|object| object.used + WITH_A_RECALL_US <= now || is_neighbour(&object.inode));
         }
     }
 
@@ -57,6 +59,7 @@ impl Delegations {
 
     /// Has unused objects returned, and the least recently used quarter if there are too many.
     pub(crate) fn sweep(&mut self, now: u64) {
+        self.records.free_ended();
         if self.is_ending {
             return self.let_go(|_| true);
         }
@@ -84,7 +87,10 @@ impl Delegations {
 
     /// Drops the records of these objects. Returns the commands that return them.
     pub(crate) fn leave(&mut self, inos: &[Ino]) -> Vec<Return> {
-        inos.iter().for_each(|ino| _ = self.leaving.remove(ino));
+        for ino in inos {
+            self.leaving.remove(ino);
+            self.loading.left(*ino);
+        }
         let command = |inos: &[Ino]| {
             let (dirs, others) = inos.iter().partition(|ino| self.records.remove(**ino) == Some(Kind::Directory));
             Return { dirs, others }
@@ -102,8 +108,10 @@ impl Delegations {
             }
         }
         lost.into_iter().for_each(|ino| self.losses.add(ino));
-        let Delegations { durable, losses, closed_until, records, .. } = std::mem::take(self);
-        *self = Delegations { durable, losses, closed_until, ..Delegations::default() };
+        let Delegations { durable, losses, closed_until, records, loading, .. } = std::mem::take(self);
+        *self = Delegations { durable, losses, closed_until, loading, ..Delegations::default() };
+        self.loading.stop();
+        self.records.cache_bytes = records.cache_bytes;
         records.iter().map(|(ino, _)| ino).collect()
     }
 }

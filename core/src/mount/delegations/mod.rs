@@ -9,7 +9,8 @@
 //!                           Forward v  | its reply
 //!                                  pinned
 //! ```
-//! A leaving object is still used, but the kernel may keep nothing new of it.
+//! A leaving object is still used, but the kernel may keep nothing new of it. [`requests`] chooses the objects to ask for,
+//! and [`loading`] gets the names of large directories.
 //!
 //! Invariants:
 //! * records are used only while the lease lasts. If it ends, everything is returned;
@@ -18,8 +19,10 @@
 mod habits;
 mod lease;
 mod leaving;
+mod loading;
 mod losses;
 mod predict;
+mod requests;
 
 pub(super) use losses::Report;
 pub(super) use predict::{Change, Outcome};
@@ -27,14 +30,15 @@ pub(super) use predict::{Change, Outcome};
 use super::copies::Copies;
 use super::io::Durable;
 use super::records::Records;
-use crate::limits::{DELEGATED_AT_ONCE, INLINE_WRITE_MAX, RESERVED_AT_ONCE};
+use crate::limits::{INLINE_WRITE_MAX, RESERVED_AT_ONCE};
 use crate::meta::locks::FileLocks;
-use crate::meta::ops::{Delegate, Forward, Replay, Reserve, Write, WriteData};
-use crate::meta::{Answer, Key, Memory, Op, Value, delegation};
+use crate::meta::ops::{Delegate, DelegateLarge, Forward, Replay, Reserve};
+use crate::meta::{Answer, Inode, Key, Memory, Op, Value, delegation};
 use crate::session::Reply;
 use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Version};
 use habits::Habits;
 use lease::Lease;
+use loading::Loading;
 use losses::Losses;
 use predict::{is_dense, makes_an_object};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -54,6 +58,7 @@ pub(super) struct Delegations {
     pub(super) records: Records,
     pub(super) lease: Lease,
     pub(super) losses: Losses,
+    pub(super) loading: Loading,
     habits: Habits,
     /// The reserved inode numbers that were not used yet, and the time from which more may be asked for.
     numbers: VecDeque<Range<u64>>,
@@ -101,6 +106,10 @@ impl Delegations {
         hinted.chain(copies.cache.found_by(&Object::Entry(dir, name.clone()))).collect()
     }
 
+    fn known_inode<'a>(&'a self, ino: Ino, copies: &'a Copies) -> Option<&'a Inode> {
+        self.records.inode(ino).or_else(|| copies.cache.inode(ino))
+    }
+
     /// Notes that a name may refer to this object. Without the hint, a change of the name is refused at first.
     pub(super) fn hint(&mut self, dir: Ino, name: &Name, ino: Ino) {
         if !self.records.holds(dir) && (self.records.holds(ino) || self.losses.has(ino, Report::Publish)) {
@@ -125,7 +134,7 @@ impl Delegations {
     /// the kernel reads and writes by itself, which needs no commit.
     pub(super) fn is_short_copy(&self, op: &Op, copies: &Copies) -> bool {
         let Op::CopyRange(copy) = op else { return false };
-        let source = self.records.inode(copy.from).or_else(|| copies.cache.inode(copy.from));
+        let source = self.known_inode(copy.from, copies);
         self.records.inode(copy.to).is_some_and(|target| target.size == 0)
             && source.is_some_and(|source| is_dense(source) && source.size <= INLINE_WRITE_MAX as u64)
     }
@@ -145,7 +154,7 @@ impl Delegations {
         self.use_number(replay.made);
         self.records.keep(records, now);
         self.has_made(replay.made, now);
-        self.habits.count(&replay.op, now);
+        self.habits.count_ahead(&replay.op, now);
     }
 
     /// Notes that other mounts are about to change these objects.
@@ -165,31 +174,6 @@ impl Delegations {
             free.start = made.0 + 1;
             self.numbers.retain(|free| !free.is_empty());
         }
-    }
-
-    /// Returns the command that asks for the objects of an operation, if that is worth it.
-    pub(super) fn ask_for(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
-        let subject = match op {
-            Op::Write(Write { ino, data: WriteData::Inline(_), .. }) => *ino,
-            op => op.names().last()?.0,
-        };
-        // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
-        let is_small = |dir| copies.cache.inode(dir).is_some_and(|dir| dir.size <= DELEGATED_AT_ONCE as u64);
-        let takes_files = self.habits.is_in_a_sweep(op) && !matches!(op, Op::Rmdir(_));
-        let is_useful =
-            if self.records.holds(subject) { takes_files } else { matches!(op, Op::Write(_)) || is_small(subject) };
-        if subject == Ino::ROOT || !is_useful || !self.may_grow(now) || !self.habits.asks_for(subject, op, now) {
-            return None;
-        }
-        let mut inos = self.used_by(op, copies);
-        if takes_files {
-            inos.extend(self.records.files_in(subject).chain(copies.cache.files_in(subject)));
-        }
-        let Delegations { records, habits, leaving, .. } = self;
-        let is_wanted = |ino: &Ino| *ino != Ino::ROOT && !habits.is_quiet(*ino, now) && !leaving.contains(ino);
-        let inos = inos.into_iter().filter(is_wanted).filter(|ino| !records.holds(*ino) && records.pinned.insert(*ino));
-        let inos: Vec<Ino> = inos.take(DELEGATED_AT_ONCE).collect();
-        (!inos.is_empty()).then(|| Delegate { inos }.into())
     }
 
     /// Returns the command for an operation that waits for the log, and pins the objects that it uses.
@@ -241,10 +225,15 @@ impl Delegations {
             Op::Delegate(Delegate { inos }) => {
                 for ino in inos {
                     self.records.unpin(*ino);
-                    if self.records.holds(*ino) {
+                    if let Some(inode) = self.records.inode(*ino) {
                         self.habits.was_granted(*ino);
+                        self.habits.was_granted(inode.parent);
                     }
                 }
+            }
+            &Op::DelegateLarge(DelegateLarge { dir }) => {
+                self.records.unpin(dir);
+                self.begin_loading(dir);
             }
             Op::Forward(Forward { op, held, made, .. }) => {
                 held.iter().chain(made).for_each(|ino| self.records.unpin(*ino));

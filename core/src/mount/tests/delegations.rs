@@ -12,8 +12,13 @@ impl Script {
         let call = s.unlink();
         let question = |message| if let ToNode::Ask { id, .. } = message { Some(id) } else { None };
         let id = s.told().into_iter().find_map(question).expect("the mount asks for the terms");
-        let reply =
-            Reply::Done(Answer::Terms(Terms { lasts: 2_000_000, date: TODAY, has_rules: false, has_locks: true }));
+        let reply = Reply::Done(Answer::Terms(Terms {
+            lasts: 2_000_000,
+            date: TODAY,
+            has_rules: false,
+            has_locks: true,
+            has_large: true,
+        }));
         s.says(ToMount::Answer { id, reply, facts: Vec::new() });
         assert_eq!(s.numbers(), [(2, 0)]);
         (s, call)

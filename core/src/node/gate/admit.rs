@@ -196,13 +196,13 @@ impl Gate {
             return false;
         }
         let by = connected.get(&session).copied();
-        let asked = match &waiting.command.op {
-            Op::Delegate(take) => self.copies.ask_back(&self.copies.given_to_others(&take.inos, by), by, now),
-            _ => self.copies.ask_back(objects, by, now),
+        let delegated = waiting.command.op.delegates();
+        let asked = match delegated {
+            Some(inos) => self.copies.ask_back(&self.copies.given_to_others(inos, by), by, now),
+            None => self.copies.ask_back(objects, by, now),
         };
         // Copies of departed mounts may have filled the last round of recalls.
-        let is_shared = matches!(&waiting.command.op, Op::Delegate(take) if !self.copies.given_to_others(&take.inos, by).is_empty());
-        if asked.is_empty() && !is_shared {
+        if asked.is_empty() && delegated.is_none_or(|inos| self.copies.given_to_others(inos, by).is_empty()) {
             self.copies.share_names(objects, by, now);
             return true;
         }
@@ -213,9 +213,9 @@ impl Gate {
     /// Prepares the recall of those copies in a command's way that came with listings.
     fn single_out(&mut self, op: &Op, objects: &[Object], here: &Here) -> Result<(), Fault> {
         let state = &*here.state.read();
-        match op {
-            Op::Delegate(take) => take.inos.iter().try_for_each(|ino| self.copies.single_out_all_of(*ino, state)),
-            _ => self.copies.single_out(objects, state),
+        match op.delegates() {
+            Some(inos) => inos.iter().try_for_each(|ino| self.copies.single_out_all_of(*ino, state)),
+            None => self.copies.single_out(objects, state),
         }
     }
 

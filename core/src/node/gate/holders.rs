@@ -80,6 +80,7 @@ impl Holders {
             date: here.now.real.max(here.state.last_stamp()),
             has_rules: matches!(view.get(&Key::Rules), Ok(Some(Value::Rules(rules))) if !rules.0.is_empty()),
             has_locks: here.state.delegates_locks(),
+            has_large: here.state.delegates_large(),
         }
     }
 

@@ -74,7 +74,7 @@ impl Parts {
             return self.mounts.session_gone(id, out);
         };
         // An older node could not read the entry.
-        if command.op.is_about_delegations() && !here.state.delegates() {
+        if !here.state.knows(&command.op) {
             return;
         }
         match leader.take(&command, session.last, here) {

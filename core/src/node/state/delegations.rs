@@ -4,7 +4,7 @@ use super::{Effect, State};
 use crate::limits::SESSION_WINDOW_BYTES;
 use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
-use crate::protocol::{DELEGATES, DELEGATES_LOCKS, Item};
+use crate::protocol::{DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, Item};
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::View;
 
@@ -17,6 +17,19 @@ impl State {
     /// Whether a delegation covers the locks of its object in the version in force.
     pub(in crate::node) fn delegates_locks(&self) -> bool {
         self.in_force >= Some(DELEGATES_LOCKS)
+    }
+
+    /// Whether the version in force delegates large directories.
+    pub(in crate::node) fn delegates_large(&self) -> bool {
+        self.in_force >= Some(DELEGATES_LARGE)
+    }
+
+    /// Whether the version in force knows an operation.
+    pub(in crate::node) fn knows(&self, op: &Op) -> bool {
+        match op {
+            Op::DelegateLarge(_) => self.delegates_large(),
+            op => self.delegates() || !op.is_about_delegations(),
+        }
     }
 
     pub(in crate::node) fn holder(&self, ino: Ino) -> Option<SessionId> {

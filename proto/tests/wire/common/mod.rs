@@ -165,12 +165,9 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
         ino().prop_map(Answer::Reserved),
         (attr(), blob(0, 200))
             .prop_map(|(attr, records)| Answer::Records { answer: Box::new(Answer::Attr(attr)), records }),
-        (any::<(u64, bool, bool)>(), stamp()).prop_map(|((lasts, has_rules, has_locks), date)| Answer::Terms(Terms {
-            lasts,
-            date,
-            has_rules,
-            has_locks
-        })),
+        (any::<(u64, bool, bool, bool)>(), stamp()).prop_map(|((lasts, has_rules, has_locks, has_large), date)| {
+            Answer::Terms(Terms { lasts, date, has_rules, has_locks, has_large })
+        }),
         blob(0, 200).prop_map(Answer::Xattr),
         blob(0, 200).prop_map(Answer::XattrNames),
         any::<[u64; 4]>().prop_map(|[inodes, allocated, total, free]| Answer::StatFs(StatFs {

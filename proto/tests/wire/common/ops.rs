@@ -141,6 +141,7 @@ fn delegation_op() -> impl Strategy<Value = Op> {
     prop_oneof![
         Just(Reserve {}.into()),
         inos().prop_map(|inos| Delegate { inos }.into()),
+        ino().prop_map(|dir| DelegateLarge { dir }.into()),
         (inos(), inos()).prop_map(|(dirs, others)| Return { dirs, others }.into()),
         (inner(), inos(), inos()).prop_map(|((op, made), held, found)| Forward { op, made, held, found }.into()),
         (inner(), stamp(), 0..1000u32, any::<u64>()).prop_map(|((op, made), stamp, merged, outcome)| Replay {

@@ -205,9 +205,8 @@ fn a_restricted_mount_gets_no_delegation() {
     sh(mount.dir(), "mkdir in out; echo private > out/f");
     let (guest, foreign) = (site.guest("eve", "--path /in"), ino(mount.path("out/f")));
     let wrapped = Forward { op: Box::new(write(foreign).into()), made: None, held: vec![foreign], found: Vec::new() };
-    for (op, nonce) in
-        [Op::from(Reserve {}), Delegate { inos: vec![foreign] }.into(), wrapped.into()].into_iter().zip(1..)
-    {
+    let (small, large) = (Delegate { inos: vec![foreign] }, DelegateLarge { dir: ino(mount.path("out")) });
+    for (op, nonce) in [Op::from(Reserve {}), small.into(), large.into(), wrapped.into()].into_iter().zip(1..) {
         let mut eve = Hostile::open(site.cluster.address(1), &guest, nonce);
         assert_eq!(eve.ask(GetTerms {}), Ok(Answer::Terms(Default::default())));
         assert_eq!(eve.act(op), Err(Errno::EPERM));

@@ -1,0 +1,117 @@
+//! Chooses the objects that the mount asks for before a change. [`Habits`](super::Habits) decide whether it asks at all.
+//!
+//! A request costs a commit, so one in a sweep also takes what the program will probably remove next:
+//!
+//! ```text
+//!   unlink a/b/f --> b, and the files near f
+//!                --> if the sweep has removed a directory from a: the other directories in a, with their contents
+//! ```
+//! Invariant: a request takes no more objects from other directories than the sweep has removed so far.
+
+use super::Delegations;
+use crate::limits::DELEGATED_AT_ONCE;
+use crate::meta::ops::{Delegate, DelegateLarge, Write, WriteData};
+use crate::meta::{Entry, Op};
+use crate::mount::copies::Copies;
+use crate::types::{Ino, Kind};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// The most directories above a change, and the most entries below them, that are looked at for one request.
+const LEVELS_MAX: usize = 8;
+const LOOKED_AT_MAX: usize = 4 * DELEGATED_AT_ONCE;
+
+impl Delegations {
+    /// Returns the command that asks for the objects of an operation, if that is worth it.
+    pub(crate) fn ask_for(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
+        let subject = match op {
+            Op::Write(Write { ino, data: WriteData::Inline(_), .. }) => *ino,
+            op => op.names().last()?.0,
+        };
+        let takes_files = self.habits.is_in_a_sweep(op, now) && !matches!(op, Op::Rmdir(_));
+        if subject == Ino::ROOT || !self.may_grow(now) || self.records.holds(subject) && !takes_files {
+            return None;
+        }
+        // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
+        let lacks_names = !self.records.holds(subject) && !matches!(op, Op::Write(_));
+        let names = if lacks_names { copies.cache.inode(subject)?.size as usize } else { 0 };
+        if names > self.loading.page {
+            return self.ask_for_large(subject, names, now);
+        }
+        if !self.habits.asks_for(subject, op, now) {
+            return None;
+        }
+        let mut inos = self.used_by(op, copies);
+        if takes_files {
+            let entries = match op.names().first().filter(|_| !lacks_names) {
+                Some((dir, name)) => self.records.entries_near(*dir, name),
+                None => copies.cache.entries_in(subject).take(DELEGATED_AT_ONCE).collect(),
+            };
+            inos.extend(files_among(&entries));
+            inos.extend(self.swept_next(subject, DELEGATED_AT_ONCE - names, copies));
+        }
+        let mut seen = BTreeSet::new();
+        inos.retain(|ino| self.is_wanted(*ino, now) && seen.insert(*ino));
+        inos.truncate(DELEGATED_AT_ONCE);
+        self.records.pinned.extend(&inos);
+        (!inos.is_empty()).then(|| Delegate { inos }.into())
+    }
+
+    /// Returns the command that asks for a directory whose names do not fit into one reply, if that is worth it.
+    fn ask_for_large(&mut self, dir: Ino, names: usize, now: u64) -> Option<Op> {
+        let asks = self.lease.terms.has_large
+            && self.loading.is_idle()
+            && self.records.have_room_for(names)
+            && self.is_wanted(dir, now)
+            && self.habits.asks_for_large(dir, names, now);
+        asks.then(|| {
+            self.records.pinned.insert(dir);
+            self.loading.expect();
+            DelegateLarge { dir }.into()
+        })
+    }
+
+    fn is_wanted(&self, ino: Ino, now: u64) -> bool {
+        let is_taken = self.records.holds(ino) || self.records.is_busy(ino) || self.leaving.contains(&ino);
+        ino != Ino::ROOT && !is_taken && !self.habits.is_quiet(ino, now)
+    }
+
+    /// Returns the objects that a sweep will probably reach after this directory, with `room` names in them at most.
+    fn swept_next(&self, dir: Ino, room: usize, copies: &Copies) -> Vec<Ino> {
+        let parent = |dir: &Ino| self.known_inode(*dir, copies).map(|dir| dir.parent).filter(|up| *up != Ino::ROOT);
+        let mut above: Vec<Ino> = std::iter::successors(parent(&dir), parent).take(LEVELS_MAX).collect();
+        above.truncate(above.iter().rposition(|dir| self.habits.is_being_emptied(*dir)).map_or(0, |top| top + 1));
+
+        let mut seen: BTreeSet<Ino> = above.iter().copied().chain([dir]).collect();
+        let mut to_visit: Vec<Ino> = above.into_iter().rev().collect();
+        let (mut room, mut looked_at, mut next) = (room.min(self.habits.swept()), 0, Vec::new());
+        while let Some(dir) = to_visit.pop().filter(|_| looked_at < LOOKED_AT_MAX) {
+            let Some(mut entries) = self.all_entries_in(dir, copies) else { continue };
+            looked_at += 1 + entries.len();
+            let is_held = self.records.holds(dir);
+            let files = Vec::from_iter(files_among(&entries).filter(|file| !self.records.holds(*file)));
+            let Some(left) = room.checked_sub(if is_held { files.len() } else { 1 + entries.len() }) else { break };
+            room = left;
+            next.extend((!is_held).then_some(dir).into_iter().chain(files));
+            // Programs follow the order of the listing.
+            entries.sort_unstable_by_key(|entry| Reverse(entry.cookie));
+            let below = entries.iter().rev().filter(|entry| entry.kind == Kind::Directory && seen.insert(entry.ino));
+            to_visit.extend(below.map(|entry| entry.ino));
+        }
+        next
+    }
+
+    /// Returns the entries of a small directory, if the mount knows them all.
+    fn all_entries_in(&self, dir: Ino, copies: &Copies) -> Option<Vec<Entry>> {
+        let size = Some(self.known_inode(dir, copies)?.size as usize).filter(|size| *size <= self.loading.page)?;
+        let entries: Vec<Entry> = match self.records.holds(dir) {
+            true => self.records.entries_in(dir).collect(),
+            false => copies.cache.entries_in(dir).collect(),
+        };
+        (entries.len() == size).then_some(entries)
+    }
+}
+
+fn files_among(entries: &[Entry]) -> impl Iterator<Item = Ino> {
+    entries.iter().filter(|entry| entry.kind != Kind::Directory).map(|entry| entry.ino)
+}
