@@ -126,7 +126,12 @@ impl Slices {
     }
 
     /// Reads from this node if it has a good replica, and otherwise from the other nodes in turn.
-    pub async fn get(&self, part: SlicePart) -> Result<Summed, SliceFault> {
+    pub async fn get(&self, mut part: SlicePart) -> Result<Summed, SliceFault> {
+        // Readers wait for a node that is unreachable, and a removed one never comes back.
+        let removed = part.nodes.extract_if(.., |node| unpoisoned(self.members.read()).was_removed(*node)).count();
+        if removed > 0 && part.nodes.is_empty() {
+            return Err(SliceFault::Missing);
+        }
         self.replicas.get(part).await
     }
 

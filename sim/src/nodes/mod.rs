@@ -92,7 +92,8 @@ impl Nodes {
     /// Reads a part of a slice for a mount at the node `near`.
     pub(crate) fn read_slice(&self, scene: &Scene, near: usize, part: &SlicePart) -> Result<Bytes, SliceFault> {
         let mut fault = SliceFault::Missing;
-        for node in &part.nodes {
+        let was_removed = |node| self.all[near].members.as_ref().is_some_and(|members| members.was_removed(node));
+        for node in part.nodes.iter().filter(|node| !was_removed(**node)) {
             let Some(at) = self.at(*node) else { continue };
             if !self.talk(scene, near, at) {
                 fault = SliceFault::Unreachable;

@@ -132,10 +132,6 @@ impl Peers for GrpcPeers {
     }
 
     fn get_slice(&self, from: NodeId, part: SlicePart) -> Later<Result<Summed, SliceFault>> {
-        // Readers wait for a node that is unreachable, and this one never comes back.
-        if self.identity.was_removed(from) {
-            return Box::pin(std::future::ready(Err(SliceFault::Missing)));
-        }
         let channel = self.bulk_to(from);
         Box::pin(slices::get(channel, part))
     }
