@@ -17,6 +17,7 @@
 //!   removed: missing replicas come first. The moves are computed from the counts of the previous walk.
 //! * A new replica is not spare while it may still get listed. If the replica is not listed after a while, the leader
 //!   has not heard of it, and it is spare.
+//! * A node that is about to be the only one reads all its replicas back first, while others can still mend them.
 //! * At its end, a walk reports what the leader must know before it removes a node or a replica.
 
 use super::fetching::{Lacking, Tally};
@@ -54,6 +55,8 @@ pub struct Repair {
     /// The data that each node kept according to the previous walk, if replicas may move.
     shares: Option<Shares>,
     lacking: Lacking,
+    /// Whether all replicas were read back since this node became the only one that stays.
+    has_read_back: bool,
 }
 
 /// A walk over all slices, under way.
@@ -147,6 +150,7 @@ impl Repair {
             spare: BTreeSet::new(),
             shares: None,
             lacking: Lacking::default(),
+            has_read_back: false,
         }
     }
 
@@ -188,6 +192,12 @@ impl Repair {
             took: false,
             ahead: None,
         }))
+    }
+
+    /// Whether the shell has to read all replicas back, so that damage is known, before this walk takes a step.
+    pub fn reads_back_before(&mut self, walking: &Walking) -> bool {
+        let will_be_alone = walking.members.staying() == [self.me] && !walking.survey.needed.is_empty();
+        !std::mem::replace(&mut self.has_read_back, will_be_alone) && will_be_alone
     }
 
     /// Looks at the next slices, up to `most` of them. Returns the replicas that this node has to make, or `None` if
@@ -437,5 +447,19 @@ mod tests {
         let (_, ended) = walk(&mut repair, &reader, 0, &[], Made::Replica);
         assert_eq!((ended.survey.needed[&NodeId(1)], repair.shares().is_some()), (40, false));
         assert!(ended.walk.drained.is_empty());
+    }
+
+    #[test]
+    fn the_last_node_that_stays_reads_its_replicas_back_once() {
+        let (mut repair, mut members) = (Repair::new(ME, LISTED_WITHIN_US), four());
+        let (leave, stay) = (|id| MemberChange::Leave(NodeId(id)), |id| MemberChange::Stay(NodeId(id)));
+        let reads = [leave(1), leave(2), leave(3), stay(3), leave(3)].map(|change| {
+            members = members.after(&change).unwrap().0;
+            let walking = repair.begin(&state(&members, &[], &[]), 0).unwrap().unwrap();
+            let reads = repair.reads_back_before(&walking);
+            assert!(!repair.reads_back_before(&walking));
+            reads
+        });
+        assert_eq!(reads, [false, false, true, false, true]);
     }
 }

@@ -5,6 +5,7 @@
 use super::Slices;
 use crate::disk::OwnSlices;
 use crate::events::{Event, Events};
+use crate::storage::slices::ScrubPosition;
 use baton_core::meta::Fault;
 use baton_core::mount::SliceFault;
 use baton_core::node::Input;
@@ -25,6 +26,8 @@ const BUSY_PAUSE: Duration = Duration::from_secs(1);
 /// The bytes that are read back and verified between two walks. This makes about a terabyte in two weeks, and takes no
 /// more than a few percent of a disk's time.
 const SCRUB_BYTES: u64 = 4 << 20;
+/// The bytes of one step while all replicas are read back.
+const READ_BACK_BYTES: u64 = 64 << 20;
 /// The time limit for taking over replicas from fuller disks during one walk. Half of this time is rest, because nobody
 /// waits for these replicas. If the last round took longer, the next walk may spend as much time as that round.
 const TAKE_FOR: Duration = Duration::from_secs(30);
@@ -77,6 +80,9 @@ impl Repair {
     /// Goes over all slices once. Returns whether there is nothing more to do.
     async fn walk(&mut self, take_for: Duration) -> Result<bool, Fault> {
         let Some(mut walking) = self.decisions.begin(&self.reader, self.now())? else { return Ok(true) };
+        if self.decisions.reads_back_before(&walking) {
+            self.read_all_back().await;
+        }
         let take_until = Instant::now() + take_for;
         let mut replicated = 0;
         let mut told = None;
@@ -111,6 +117,15 @@ impl Repair {
         }
         self.slices.note_found(ended.survey, now);
         Ok(ended.all_is_well)
+    }
+
+    async fn read_all_back(&self) {
+        tracing::info!("this node will keep the only replicas, so it reads them all back before the others leave");
+        let mut position = self.own.scrub(ScrubPosition::default(), READ_BACK_BYTES).await;
+        while position != ScrubPosition::default() && !self.events.is_closed() {
+            tokio::time::sleep(STEP_PAUSE).await;
+            position = self.own.scrub(position, READ_BACK_BYTES).await;
+        }
     }
 
     /// Makes these replicas, a few at once, and returns the outcome of each.

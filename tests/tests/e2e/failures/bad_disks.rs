@@ -310,3 +310,24 @@ fn bits_flipped_all_over_one_nodes_disk_are_never_served_and_are_repaired() {
     contents.assert_read(&mount);
     assert_eq!(sh(mount.dir(), all), before);
 }
+
+#[test]
+fn damage_on_the_last_node_that_stays_is_mended_before_the_others_are_removed() {
+    // The scrub would take minutes for this many bytes.
+    let content = vec![b'x'; 96 << 20];
+    let mut cluster = Cluster::start();
+    let mount = cluster.mount();
+    std::fs::write(mount.path("file"), &content).unwrap();
+    mount.sync();
+    drop(mount);
+    cluster.remove(3, Duration::from_secs(120));
+    let mut flips = 0;
+    for path in files(&cluster.data(1).join("slices"), ".slices") {
+        let bytes = std::fs::read(&path).unwrap();
+        let of_the_file = (0..bytes.len()).step_by(1_000_003).filter(|at| bytes[*at..].starts_with(&content[..64]));
+        flips += of_the_file.map(|at| flip(&path, at as u64)).count();
+    }
+    assert!(flips > 90, "{flips}");
+    cluster.remove(2, Duration::from_secs(120));
+    assert!(std::fs::read(cluster.mount().path("file")).unwrap() == content);
+}
