@@ -1,8 +1,8 @@
 //! Mounts that work ahead: their programs do not wait, others see everything, and a loss is small and loud.
 
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, SmallDisk, catch, eventually, folder, go_first, number_from_env, ran_alone, sh, sized,
-    sum_without, with_baton,
+    Cluster, Delay, Dice, Mount, SmallDisk, catch, eventually, eventually_ok, folder, go_first, number_from_env,
+    ran_alone, sh, sized, sum_without, with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
@@ -75,6 +75,58 @@ fn a_tree_is_unpacked_far_from_the_nodes_and_the_other_mount_sees_all_of_it() {
     sh(b.dir(), &format!("tar df {}/t.tar", local.display()));
     sh(a.dir(), "rm -r t");
     assert_eq!(sh(b.dir(), "ls"), "");
+    cluster.assert_sound();
+}
+
+/// Runs a script, and returns the number of messages with replies that the mount got: one for each commit at least.
+fn commits_during(mount: &Mount, script: &str) -> u64 {
+    const MESSAGES: &str = "baton_mount_messages_received_total";
+    let replies =
+        |metrics: String| sum_without(&metrics, MESSAGES, &[]) - sum_without(&metrics, MESSAGES, &["replies"]);
+    let before = replies(mount.metrics());
+    sh(mount.dir(), script);
+    replies(mount.metrics()) - before
+}
+
+#[test]
+fn a_large_directory_is_delegated_with_all_its_names() {
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    sh(b.dir(), "mkdir d; cd d; seq 2500 | xargs touch");
+    let mut new = (0..).map(|number| a.path(&format!("d/new {number}")));
+    eventually("the directory is delegated", PATIENCE, || {
+        assert_eq!(fs::read_dir(a.path("d")).unwrap().take(2_500).count(), 2_500);
+        new.by_ref().take(100).for_each(|path| fs::write(path, "").unwrap());
+        is_delegated(&cluster, &a, "d").then_some(())
+    });
+    for old in [1, 1_200, 2_500] {
+        let refusal = File::create_new(a.path(&format!("d/{old}"))).unwrap_err();
+        assert_eq!(refusal.kind(), io::ErrorKind::AlreadyExists);
+    }
+    sh(&a.path("d"), "seq 1 2 2500 | xargs rm; mv 2 4; mv 6 renamed; mkdir 1");
+    let list = "find d -printf '%p %i %n %s %T@\\n'";
+    let (here, there) = (sh(a.dir(), list), sh(b.dir(), list));
+    assert!(here == there && here.contains("d/renamed ") && here.contains("d/8 ") && !here.contains("d/3 "));
+    cluster.assert_sound();
+}
+
+#[test]
+fn removing_a_tree_waits_for_few_commits() {
+    go_first();
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let small = "for d in $(seq 300); do mkdir t/$d; : > t/$d/f; : > t/$d/g; done";
+    let large = "cd t; seq 2500 | xargs touch";
+    // On a busy machine a lease may run out, and then each change waits.
+    for (make, most) in [(small, 150), (large, 250)] {
+        eventually_ok(2 * PATIENCE, || {
+            sh(b.dir(), &format!("mkdir -p top; cd top; mkdir t; {make}"));
+            sh(a.dir(), "ls -lR top");
+            let commits = commits_during(&a, "rm -r top/t");
+            assert_eq!(sh(b.dir(), "ls top"), "");
+            if commits <= most { Ok(()) } else { Err(format!("{commits} commits after {make}")) }
+        });
+    }
     cluster.assert_sound();
 }
 
