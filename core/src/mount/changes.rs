@@ -41,7 +41,12 @@ impl MountMachine {
         }
         match self.delegations.predict((self.session.id(), &cred), &op, now) {
             Outcome::Change(_) if self.journal.is_full() => self.park(id),
-            Outcome::Change(change) => self.change_ahead(id, cred, change, used),
+            Outcome::Change(change) => {
+                if let Some(request) = self.delegations.ask_ahead_of(&op, &self.copies, now) {
+                    self.journal.push(JOURNAL, Cred::ROOT, request);
+                }
+                self.change_ahead(id, cred, change, used);
+            }
             Outcome::Fails(errno) => self.finish(id, Err(errno)),
             Outcome::NeedsGroups => self.out.push(Output::Groups { call: id }),
             Outcome::Unknown => match self.delegations.ask_for(&op, &self.copies, now) {

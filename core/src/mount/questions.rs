@@ -37,8 +37,8 @@ impl MountMachine {
             return self.go_on(id, |running| running.answered(reply, true, now));
         } else if let Some(reply) = self.copies.answer(&self.delegations.records, &cred, &query, now) {
             self.cover_answer(&query, &reply);
-            let is_covered = !self.lists_delegated(&query, &reply);
-            return self.go_on(id, |running| running.answered(reply, is_covered, now));
+            self.cover_listing(&query, &reply);
+            return self.go_on(id, |running| running.answered(reply, true, now));
         } else if self.waits_for_guess(&query) {
             return self.park(id);
         }
@@ -133,7 +133,7 @@ impl MountMachine {
 
 /// The copies that the mount gives itself, so that its kernel may keep delegated objects.
 impl MountMachine {
-    /// Whether a listing shows anything delegated. The mount gives itself no copies for a listing.
+    /// Whether a listing shows anything delegated.
     fn lists_delegated(&self, query: &Query, reply: &Reply) -> bool {
         let Reply::Done(Answer::Listing { entries, .. }) = reply else { return false };
         entries.iter().map(|entry| entry.ino).chain(query.subject()).any(|ino| self.delegations.records.holds(ino))
@@ -149,6 +149,16 @@ impl MountMachine {
         }
         if let Some(ino) = found(reply) {
             self.cover(Object::Whole(ino), None);
+        }
+    }
+
+    /// Covers the files of a listing that the mount has answered by itself.
+    fn cover_listing(&mut self, query: &Query, reply: &Reply) {
+        let (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, .. })) = (query, reply) else { return };
+        for file in entries.iter().filter(|entry| list.attrs && entry.kind != Kind::Directory) {
+            self.cover_name(list.ino, &file.name);
+            self.cover(Object::Rights(file.ino), None);
+            self.cover(Object::Whole(file.ino), None);
         }
     }
 

@@ -88,11 +88,11 @@ impl Records {
         self.objects.get(&dir).into_iter().flat_map(|dir| dir.entries.values().copied())
     }
 
-    /// Returns the entries after a name in the listing, and then those before it: one request's worth of each.
+    /// Returns the entries after a name in the listing, and then those before it: two requests' worth of each.
     pub(super) fn entries_near(&self, dir: Ino, name: &Name) -> Vec<Entry> {
         let (Some(entry), Some(dir)) = (self.found_by(dir, name), self.objects.get(&dir)) else { return Vec::new() };
-        let after = dir.listing.range(Reverse(entry.cookie)..).take(DELEGATED_AT_ONCE);
-        let before = dir.listing.range(..Reverse(entry.cookie)).rev().take(DELEGATED_AT_ONCE);
+        let after = dir.listing.range(Reverse(entry.cookie)..).take(2 * DELEGATED_AT_ONCE);
+        let before = dir.listing.range(..Reverse(entry.cookie)).rev().take(2 * DELEGATED_AT_ONCE);
         after.chain(before).filter_map(|(_, name)| dir.entries.get(name).copied()).collect()
     }
 

@@ -39,6 +39,8 @@ pub(super) struct Habits {
 struct Sweep {
     changes: usize,
     until: u64,
+    /// The number of changes at which half of the last request is used, if it has asked for anything.
+    low_at: Option<usize>,
     /// The latest directories that have lost a subdirectory.
     emptied: VecDeque<Ino>,
 }
@@ -101,6 +103,15 @@ impl Habits {
     /// Returns the number of changes in the sweep so far.
     pub(super) fn swept(&self) -> usize {
         self.sweep.changes
+    }
+
+    /// Notes a request for this many objects.
+    pub(super) fn has_asked_for(&mut self, objects: usize) {
+        self.sweep.low_at = (objects > 0).then_some(self.sweep.changes + objects / 2);
+    }
+
+    pub(super) fn runs_low(&self) -> bool {
+        self.sweep.low_at.is_some_and(|at| self.sweep.changes >= at)
     }
 
     /// Whether the sweep has removed a subdirectory of this directory.

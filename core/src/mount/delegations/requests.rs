@@ -6,6 +6,8 @@
 //!   unlink a/b/f --> b, and the files near f
 //!                --> if the sweep has removed a directory from a: the other directories in a, with their contents
 //! ```
+//! The next request goes out while the program is still busy with the last one.
+//!
 //! Invariant: a request takes no more objects from other directories than the sweep has removed so far.
 
 use super::Delegations;
@@ -43,17 +45,23 @@ impl Delegations {
         }
         let mut inos = self.used_by(op, copies);
         if takes_files {
-            let entries = match op.names().first().filter(|_| !lacks_names) {
-                Some((dir, name)) => self.records.entries_near(*dir, name),
-                None => copies.cache.entries_in(subject).take(DELEGATED_AT_ONCE).collect(),
-            };
-            inos.extend(files_among(&entries));
-            inos.extend(self.swept_next(subject, DELEGATED_AT_ONCE - names, copies));
+            inos.extend(self.swept_next(op, DELEGATED_AT_ONCE - names, copies));
         }
+        self.request(inos, now)
+    }
+
+    /// Returns the next request of a sweep if that has used half of the last one, so that the program need not wait.
+    pub(crate) fn ask_ahead_of(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
+        let is_due = self.habits.is_in_a_sweep(op, now) && self.habits.runs_low() && self.may_grow(now);
+        self.request(is_due.then(|| self.swept_next(op, DELEGATED_AT_ONCE, copies))?, now)
+    }
+
+    fn request(&mut self, mut inos: Vec<Ino>, now: u64) -> Option<Op> {
         let mut seen = BTreeSet::new();
         inos.retain(|ino| self.is_wanted(*ino, now) && seen.insert(*ino));
         inos.truncate(DELEGATED_AT_ONCE);
         self.records.pinned.extend(&inos);
+        self.habits.has_asked_for(inos.len());
         (!inos.is_empty()).then(|| Delegate { inos }.into())
     }
 
@@ -76,8 +84,18 @@ impl Delegations {
         ino != Ino::ROOT && !is_taken && !self.habits.is_quiet(ino, now)
     }
 
-    /// Returns the objects that a sweep will probably reach after this directory, with `room` names in them at most.
-    fn swept_next(&self, dir: Ino, room: usize, copies: &Copies) -> Vec<Ino> {
+    /// Returns the objects that a sweep will probably reach after this operation, with `room` names in them at most.
+    fn swept_next(&self, op: &Op, room: usize, copies: &Copies) -> Vec<Ino> {
+        let Some(&(dir, name)) = op.names().first() else { return Vec::new() };
+        let entries = match self.records.holds(dir) {
+            true => self.records.entries_near(dir, name),
+            false => copies.cache.entries_in(dir).take(DELEGATED_AT_ONCE).collect(),
+        };
+        files_among(&entries).chain(self.swept_after(dir, room, copies)).collect()
+    }
+
+    /// Returns those among them that lie in other directories.
+    fn swept_after(&self, dir: Ino, room: usize, copies: &Copies) -> Vec<Ino> {
         let parent = |dir: &Ino| self.known_inode(*dir, copies).map(|dir| dir.parent).filter(|up| *up != Ino::ROOT);
         let mut above: Vec<Ino> = std::iter::successors(parent(&dir), parent).take(LEVELS_MAX).collect();
         above.truncate(above.iter().rposition(|dir| self.habits.is_being_emptied(*dir)).map_or(0, |top| top + 1));
