@@ -17,7 +17,8 @@ const TORN: [&str; 8] = [
 #[test]
 fn seeds_pass() {
     let mut total = Stats::default();
-    for seed in 1..=60 {
+    // In seed 318, a node fetches the state of an idle cluster.
+    for seed in (1..=60).chain([318]) {
         let verdict = run(Plan::new(seed, Size::Small));
         total.add(&verdict.stats);
         if let Some(failure) = verdict.failure {

@@ -50,8 +50,9 @@ impl Seats {
         for (node, progress) in here.consensus.progress().iter() {
             match progress.state {
                 ProgressState::Snapshot => self.fetching.insert(NodeId(*node)),
-                ProgressState::Replicate => self.fetching.remove(&NodeId(*node)),
-                ProgressState::Probe => false,
+                // A node that has caught up is probed until the next entry, which may never come.
+                ProgressState::Probe if progress.matched < here.consensus.committed() => false,
+                ProgressState::Probe | ProgressState::Replicate => self.fetching.remove(&NodeId(*node)),
             };
         }
         // A node that fetches the whole state applies nothing meanwhile, so it would keep the tokens of the commands
