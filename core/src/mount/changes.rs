@@ -17,6 +17,9 @@ use crate::meta::ops::GetTerms;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, Object};
 
+/// The most copies of leaving objects that one step drops. All programs wait meanwhile.
+const LET_GO_AT_ONCE: usize = 32_768;
+
 impl MountMachine {
     /// Goes on with a call that needs a command or a slice.
     pub(super) fn change(&mut self, id: CallId) {
@@ -204,7 +207,7 @@ impl MountMachine {
     pub(super) fn return_delegations(&mut self) {
         let leaving = self.delegations.ready_to_leave(self.now);
         if !leaving.is_empty() {
-            let forgotten = self.with_kernel(|kernel, mount| kernel.let_go(leaving, mount));
+            let forgotten = self.with_kernel(|kernel, mount| kernel.let_go(leaving, LET_GO_AT_ONCE, mount));
             for command in self.delegations.leave(&forgotten) {
                 self.journal.push(JOURNAL, Cred::ROOT, command.into());
             }
@@ -217,7 +220,7 @@ impl MountMachine {
         self.session.withdraw_question(RENEWAL);
         let (unsaved, waited) = self.journal.end();
         let delegated = self.delegations.end(&unsaved);
-        self.with_kernel(|kernel, mount| kernel.let_go(delegated, mount));
+        self.with_kernel(|kernel, mount| kernel.let_go(delegated, usize::MAX, mount));
 
         self.calls.parked.extend(waited);
         let fails = |id: &CallId| !unsaved.is_empty() && !self.calls.get(*id).is_none_or(Running::only_reads);

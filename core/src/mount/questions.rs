@@ -20,7 +20,7 @@ const LONG_FILES_IN_CACHE: usize = 128;
 impl MountMachine {
     pub(super) fn ask(&mut self, id: CallId, cred: Cred, query: Query) {
         let (now, subject) = (self.now, query.subject());
-        if subject.is_some_and(|ino| self.delegations.records.is_busy(ino)) {
+        if subject.is_some_and(|ino| self.delegations.records.holds_up_questions(ino)) {
             return self.park(id);
         }
         if let Some(file) = self.file_to_return_before(&query) {
@@ -155,7 +155,13 @@ impl MountMachine {
     /// Covers the files of a listing that the mount has answered by itself.
     fn cover_listing(&mut self, query: &Query, reply: &Reply) {
         let (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, .. })) = (query, reply) else { return };
-        for file in entries.iter().filter(|entry| list.attrs && entry.kind != Kind::Directory) {
+        if !list.attrs || self.delegations.are_none() || self.copies.is_nearly_full() {
+            return;
+        }
+        for file in entries.iter().filter(|entry| entry.kind != Kind::Directory) {
+            if self.copies.cache.is_listed(&Object::Entry(list.ino, file.name.clone()), file.ino) {
+                continue;
+            }
             self.cover_name(list.ino, &file.name);
             self.cover(Object::Rights(file.ino), None);
             self.cover(Object::Whole(file.ino), None);

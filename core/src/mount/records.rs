@@ -10,6 +10,7 @@ use crate::meta::{Entry, Fault, Inode, Key, Store, Value};
 use crate::types::{Cookie, Ino, Kind, Name};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::iter::Zip;
 
 /// The memory that a short name takes.
 const NAME_BYTES: usize = 128;
@@ -18,12 +19,12 @@ const NAME_BYTES: usize = 128;
 pub(super) struct Records {
     objects: BTreeMap<Ino, Box<Delegated>>,
     names: usize,
-    /// The size of the mount's cache. The names may take as much memory again.
+    /// The memory for the mount's copies. The names may take as much again.
     pub(super) cache_bytes: usize,
     /// The directory whose names are still being listed.
     pub(super) incomplete: Option<Ino>,
-    /// The names of a large directory that was returned. They are freed in steps.
-    ended: (btree_map::IntoIter<Name, Entry>, btree_map::IntoIter<Reverse<Cookie>, Name>),
+    /// The names of large directories that were returned. They are freed in steps.
+    ended: Vec<Ended>,
     /// The objects whose records a command under way may bring or change.
     pub(super) pinned: BTreeSet<Ino>,
     /// The pinned objects with a later command about locks. The locks that come with the reply are out of date.
@@ -31,6 +32,8 @@ pub(super) struct Records {
     /// Whether no record may be used for now.
     pub(super) are_closed: bool,
 }
+
+type Ended = Zip<btree_map::IntoIter<Name, Entry>, btree_map::IntoIter<Reverse<Cookie>, Name>>;
 
 pub(super) struct Delegated {
     pub(super) inode: Inode,
@@ -56,12 +59,22 @@ impl Records {
 
     /// Whether calls that use this object have to wait.
     pub(super) fn is_busy(&self, ino: Ino) -> bool {
-        self.pinned.contains(&ino) || self.incomplete == Some(ino) || self.are_closed && self.holds(ino)
+        self.holds_up_questions(ino) || self.incomplete == Some(ino)
     }
 
-    /// Whether the records take more than this many eighths of their room.
-    pub(super) fn fill(&self, eighths: usize) -> bool {
-        self.objects.len() > DELEGATED_MAX / 8 * eighths || self.names > self.names_max() / 8 * eighths
+    /// Whether even questions have to wait. A node can answer those about an incomplete directory.
+    pub(super) fn holds_up_questions(&self, ino: Ino) -> bool {
+        self.pinned.contains(&ino) || self.are_closed && self.holds(ino)
+    }
+
+    /// Whether the objects take more than this many eighths of their room.
+    pub(super) fn objects_fill(&self, eighths: usize) -> bool {
+        self.objects.len() > DELEGATED_MAX / 8 * eighths
+    }
+
+    /// Whether the names do.
+    pub(super) fn names_fill(&self, eighths: usize) -> bool {
+        self.names > self.names_max() / 8 * eighths
     }
 
     pub(super) fn have_room_for(&self, names: usize) -> bool {
@@ -170,10 +183,18 @@ impl Records {
         let object = self.objects.remove(&ino)?;
         self.names -= object.entries.len();
         self.incomplete.take_if(|dir| *dir == ino);
-        if object.entries.len() > FORGOTTEN_AT_ONCE.max(self.ended.0.len()) {
-            self.ended = (object.entries.into_iter(), object.listing.into_iter());
+        if object.entries.len() > DELEGATED_AT_ONCE {
+            self.ended.push(object.entries.into_iter().zip(object.listing));
         }
         Some(object.inode.kind)
+    }
+
+    /// Drops all records. Returns their objects.
+    pub(super) fn clear(&mut self) -> Vec<Ino> {
+        let inos = Vec::from_iter(self.objects.keys().copied());
+        inos.iter().for_each(|ino| _ = self.remove(*ino));
+        *self = Records { cache_bytes: self.cache_bytes, ended: std::mem::take(&mut self.ended), ..Records::default() };
+        inos
     }
 
     pub(super) fn free_ended(&mut self) {
@@ -181,8 +202,8 @@ impl Records {
     }
 
     fn free_some(&mut self, names: usize) {
-        self.ended.0.by_ref().take(names).for_each(drop);
-        self.ended.1.by_ref().take(names).for_each(drop);
+        self.ended.iter_mut().flatten().take(names).for_each(drop);
+        self.ended.retain(|names| names.len() > 0);
     }
 
     fn usable(&self, ino: Ino) -> Option<&Delegated> {

@@ -19,6 +19,10 @@ impl Object {
         Object::Entry(dir, Name::empty())
     }
 
+    pub fn is_all_names(&self) -> bool {
+        matches!(self, Object::Entry(_, name) if name.as_bytes().is_empty())
+    }
+
     /// Returns the ranges in which all objects of a file or directory lie.
     pub fn all_of(ino: Ino) -> [std::ops::Range<Object>; 3] {
         [Object::Whole, Object::Rights, Object::all_names]

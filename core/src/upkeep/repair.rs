@@ -17,7 +17,8 @@
 //!   removed: missing replicas come first. The moves are computed from the counts of the previous walk.
 //! * A new replica is not spare while it may still get listed. If the replica is not listed after a while, the leader
 //!   has not heard of it, and it is spare.
-//! * A node that is about to be the only one reads all its replicas back first, while others can still mend them.
+//! * A node that is about to be the only one reads all its replicas back, while others can still mend them. Its walks do
+//!   not count for the removal before that.
 //! * At its end, a walk reports what the leader must know before it removes a node or a replica.
 
 use super::fetching::{Lacking, Tally};
@@ -33,7 +34,7 @@ const SPARE_MAX: usize = 50_000;
 /// The result of a node's walk over all slices.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Walk {
-    /// The walk saw the state as of this entry, or newer.
+    /// The walk saw the state as of this entry, or newer. It is 0 for a walk that must not count.
     pub began: u64,
     /// The number of replicas that this node should have and does not have.
     pub lacks: u64,
@@ -55,7 +56,8 @@ pub struct Repair {
     /// The data that each node kept according to the previous walk, if replicas may move.
     shares: Option<Shares>,
     lacking: Lacking,
-    /// Whether all replicas were read back since this node became the only one that stays.
+    /// Whether this node is the only one that stays while others leave, and whether it has read all replicas back since.
+    will_be_alone: bool,
     has_read_back: bool,
 }
 
@@ -150,6 +152,7 @@ impl Repair {
             spare: BTreeSet::new(),
             shares: None,
             lacking: Lacking::default(),
+            will_be_alone: false,
             has_read_back: false,
         }
     }
@@ -181,6 +184,9 @@ impl Repair {
         self.spare.extend(unheard.into_keys());
         let began = reader.applied();
         let Some(members) = reader.with_state(|state| listed(state))? else { return Ok(None) };
+        self.will_be_alone = members.staying() == [self.me] && !members.leaving().is_empty();
+        self.has_read_back &= self.will_be_alone;
+        let began = if self.must_read_back() { 0 } else { began };
         let needed = members.leaving().into_iter().map(|node| (node, 0)).collect();
         Ok(Some(Walking {
             from: SliceId { session: SessionId(0), number: 0 },
@@ -194,10 +200,13 @@ impl Repair {
         }))
     }
 
-    /// Whether the shell has to read all replicas back, so that damage is known, before this walk takes a step.
-    pub fn reads_back_before(&mut self, walking: &Walking) -> bool {
-        let will_be_alone = walking.members.staying() == [self.me] && !walking.survey.needed.is_empty();
-        !std::mem::replace(&mut self.has_read_back, will_be_alone) && will_be_alone
+    /// Whether the shell has to read all replicas back from the disk, so that the next walks know of any damage.
+    pub fn must_read_back(&self) -> bool {
+        self.will_be_alone && !self.has_read_back
+    }
+
+    pub fn note_read_back(&mut self) {
+        self.has_read_back = true;
     }
 
     /// Looks at the next slices, up to `most` of them. Returns the replicas that this node has to make, or `None` if
@@ -450,14 +459,17 @@ mod tests {
     }
 
     #[test]
-    fn the_last_node_that_stays_reads_its_replicas_back_once() {
+    fn the_walks_of_the_last_node_that_stays_count_only_after_it_has_read_its_replicas_back() {
         let (mut repair, mut members) = (Repair::new(ME, LISTED_WITHIN_US), four());
         let (leave, stay) = (|id| MemberChange::Leave(NodeId(id)), |id| MemberChange::Stay(NodeId(id)));
         let reads = [leave(1), leave(2), leave(3), stay(3), leave(3)].map(|change| {
             members = members.after(&change).unwrap().0;
-            let walking = repair.begin(&state(&members, &[], &[]), 0).unwrap().unwrap();
-            let reads = repair.reads_back_before(&walking);
-            assert!(!repair.reads_back_before(&walking));
+            let began =
+                |repair: &mut Repair| walk(repair, &state(&members, &[], &[]), 0, &[], Made::Known).1.walk.began;
+            let reads = began(&mut repair) == 0;
+            assert_eq!(repair.must_read_back(), reads);
+            repair.note_read_back();
+            assert_eq!(began(&mut repair), 7);
             reads
         });
         assert_eq!(reads, [false, false, true, false, true]);

@@ -8,7 +8,7 @@
 //! Readers give up sooner: see [`Slices::get`](crate::slices::Slices::get).
 
 use super::room::Room;
-use crate::storage::slices::{ScrubPosition, Stats};
+use crate::storage::slices::{ScrubPosition, Scrubbed, Stats};
 use crate::storage::{SliceError, SliceStore};
 use crate::unpoisoned::unpoisoned;
 use baton_core::limits::DISK_RESERVE;
@@ -133,13 +133,11 @@ impl OwnSlices {
         self.store.anywhere()
     }
 
-    /// Reads some of the stored slices back from the disk, and returns the position at which to continue. A slice that
-    /// turns out to be damaged no longer counts as a good replica.
-    pub(crate) async fn scrub(&self, from: ScrubPosition, bytes: u64) -> ScrubPosition {
+    /// Reads some of the stored slices back from the disk. A slice that turns out to be damaged no longer counts as a
+    /// good replica. Returns `None` if the scrub itself has failed.
+    pub(crate) async fn scrub(&self, from: ScrubPosition, bytes: u64) -> Option<Scrubbed> {
         let store = self.store.clone();
-        let scrubbed = self.bulk.spawn_blocking(move || store.scrub(from, bytes)).await;
-        let Ok(Ok(scrubbed)) = scrubbed else { return ScrubPosition::default() };
-        scrubbed.next.unwrap_or_default()
+        self.bulk.spawn_blocking(move || store.scrub(from, bytes)).await.ok()?.ok()
     }
 
     /// Whether a new replica would be refused for lack of room.

@@ -26,8 +26,9 @@ const BUSY_PAUSE: Duration = Duration::from_secs(1);
 /// The bytes that are read back and verified between two walks. This makes about a terabyte in two weeks, and takes no
 /// more than a few percent of a disk's time.
 const SCRUB_BYTES: u64 = 4 << 20;
-/// The bytes of one step while all replicas are read back.
+/// While all replicas are read back: the bytes of one step, and the time between two walks.
 const READ_BACK_BYTES: u64 = 64 << 20;
+const READ_BACK_FOR: Duration = Duration::from_secs(30);
 /// The time limit for taking over replicas from fuller disks during one walk. Half of this time is rest, because nobody
 /// waits for these replicas. If the last round took longer, the next walk may spend as much time as that round.
 const TAKE_FOR: Duration = Duration::from_secs(30);
@@ -45,13 +46,15 @@ pub(crate) struct Repair {
     reader: Reader,
     events: Events,
     decisions: Decisions,
+    /// The position up to which replicas were read back for a removal.
+    read_back_to: Option<ScrubPosition>,
     started: Instant,
 }
 
 impl Repair {
     pub(crate) fn new(me: NodeId, slices: Arc<Slices>, own: Arc<OwnSlices>, reader: Reader, events: Events) -> Repair {
         let decisions = Decisions::new(me, LISTED_WITHIN.as_micros() as u64);
-        Repair { slices, own, reader, events, decisions, started: Instant::now() }
+        Repair { slices, own, reader, events, decisions, read_back_to: None, started: Instant::now() }
     }
 
     pub(crate) async fn run(mut self) {
@@ -68,8 +71,10 @@ impl Repair {
             let all_is_well = self.walk(take_for).await.unwrap_or(true);
             pause = if all_is_well { WALK_PAUSE } else { BUSY_PAUSE };
             self.collect_garbage().await;
-            position = self.own.scrub(position, SCRUB_BYTES).await;
+            position =
+                self.own.scrub(position, SCRUB_BYTES).await.and_then(|scrubbed| scrubbed.next).unwrap_or_default();
             take_for = began.elapsed().max(TAKE_FOR);
+            self.read_back().await;
         }
     }
 
@@ -80,9 +85,6 @@ impl Repair {
     /// Goes over all slices once. Returns whether there is nothing more to do.
     async fn walk(&mut self, take_for: Duration) -> Result<bool, Fault> {
         let Some(mut walking) = self.decisions.begin(&self.reader, self.now())? else { return Ok(true) };
-        if self.decisions.reads_back_before(&walking) {
-            self.read_all_back().await;
-        }
         let take_until = Instant::now() + take_for;
         let mut replicated = 0;
         let mut told = None;
@@ -119,12 +121,22 @@ impl Repair {
         Ok(ended.all_is_well)
     }
 
-    async fn read_all_back(&self) {
-        tracing::info!("this node will keep the only replicas, so it reads them all back before the others leave");
-        let mut position = self.own.scrub(ScrubPosition::default(), READ_BACK_BYTES).await;
-        while position != ScrubPosition::default() && !self.events.is_closed() {
-            tokio::time::sleep(STEP_PAUSE).await;
-            position = self.own.scrub(position, READ_BACK_BYTES).await;
+    /// Goes on reading all replicas back for a while, if a removal waits for that.
+    async fn read_back(&mut self) {
+        if !self.decisions.must_read_back() {
+            self.read_back_to = None;
+            return;
+        }
+        let position = self.read_back_to.get_or_insert_with(|| {
+            tracing::info!("this node will keep the only replicas, so it reads them all back before the others leave");
+            ScrubPosition::default()
+        });
+        let until = Instant::now() + READ_BACK_FOR;
+        while Instant::now() < until
+            && let Some(scrubbed) = self.own.scrub(*position, READ_BACK_BYTES).await
+        {
+            let Some(next) = scrubbed.next else { return self.decisions.note_read_back() };
+            *position = next;
         }
     }
 

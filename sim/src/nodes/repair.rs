@@ -41,9 +41,10 @@ impl Nodes {
             self.all[node].disk.slices.drop_slice(id);
         }
         let Node { repair, disk, .. } = &mut self.all[node];
-        if repair.reads_back_before(&walking) {
+        if repair.must_read_back() {
             scene.count("all replicas read back");
             kept.iter().for_each(|id| _ = disk.slices.get(*id));
+            repair.note_read_back();
         }
         let is_here = |id| disk.slices.is_good(id);
         let orders = repair.step(&mut walking, &reader, now, usize::MAX, true, is_here);

@@ -78,12 +78,11 @@ impl Cache {
         copies.filter_map(|(object, held)| Some((object.ino(), held.inode()?))).chain(self.listed.inodes(inos))
     }
 
-    /// Returns the objects of a file or directory of which there are copies.
+    /// Returns the objects of a file or directory of which there are copies, without the names of listed files.
     pub(crate) fn objects_of(&self, ino: Ino) -> impl Iterator<Item = Object> {
         let held = Object::all_of(ino).into_iter().flat_map(|all| self.held.range(all));
         let file = self.listed.objects(ino).filter(move |object| object.ino() == ino);
-        let names = self.listed.names_in(ino).map(move |(name, _)| Object::Entry(ino, name.clone()));
-        held.map(|(object, _)| object.clone()).chain(file).chain(names)
+        held.map(|(object, _)| object.clone()).chain(file)
     }
 
     /// Returns the known entries of a directory.

@@ -131,7 +131,7 @@ impl Habits {
         asks
     }
 
-    /// Does the same for a large directory with this many names.
+    /// Notes a change of a large directory. Returns whether the streak is long enough for this many names.
     pub(super) fn asks_for_large(&mut self, dir: Ino, names: usize, now: u64) -> bool {
         let habit = self.of(dir);
         habit.changing_until = now + SECOND_CHANGE_US;

@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 const UNUSED_US: u64 = 10_000_000;
 const UNLINKED_US: u64 = 1_200_000;
 const WITH_A_RECALL_US: u64 = 200_000;
+/// The same for a directory while the names are nearly too many.
+const CROWDED_US: u64 = 1_000_000;
 const SWEEP_US: u64 = 200_000;
 
 impl Delegations {
@@ -69,7 +71,10 @@ impl Delegations {
         self.swept = now;
         self.habits.sweep(now);
         self.let_go(|object| object.used + if object.inode.nlink == 0 { UNLINKED_US } else { UNUSED_US } <= now);
-        if self.records.fill(6) {
+        if self.records.names_fill(6) {
+            self.let_go(|object| object.inode.kind == Kind::Directory && object.used + CROWDED_US <= now);
+        }
+        if self.records.objects_fill(6) {
             let mut used: Vec<u64> = self.records.iter().map(|(_, object)| object.used).collect();
             let old = *used.select_nth_unstable(self.records.count() / 4).1;
             self.let_go(|object| object.used <= old);
@@ -109,9 +114,8 @@ impl Delegations {
         }
         lost.into_iter().for_each(|ino| self.losses.add(ino));
         let Delegations { durable, losses, closed_until, records, loading, .. } = std::mem::take(self);
-        *self = Delegations { durable, losses, closed_until, loading, ..Delegations::default() };
+        *self = Delegations { durable, losses, closed_until, records, loading, ..Delegations::default() };
         self.loading.stop();
-        self.records.cache_bytes = records.cache_bytes;
-        records.iter().map(|(ino, _)| ino).collect()
+        self.records.clear()
     }
 }

@@ -4,7 +4,7 @@
 //!   DelegateLarge --reply: the inode--> incomplete --ReadDir, page by page--> held like any other directory
 //!                                            \--recalled--> returned at once
 //! ```
-//! Nobody can change the directory meanwhile: the state refuses other mounts, and this mount's calls wait. So the pages
+//! Nobody can change the directory meanwhile: the state refuses other mounts, and this mount's changes wait. So the pages
 //! fit together, whenever each of them is answered.
 //!
 //! Invariants:

@@ -86,7 +86,8 @@ impl Delegations {
     }
 
     fn may_grow(&self, now: u64) -> bool {
-        self.durable != Durable::Op && now < self.lease.until && !self.records.are_closed && !self.records.fill(8)
+        let is_full = self.records.objects_fill(8) || self.records.names_fill(8);
+        self.durable != Durable::Op && now < self.lease.until && !self.records.are_closed && !is_full
     }
 
     /// Returns the files and directories that an operation uses, as far as the mount knows what its names refer to.

@@ -48,10 +48,12 @@ impl Kernel {
         self.changed.extend(inos.iter().map(|ino| (*ino, mount.now)));
     }
 
-    /// Has the kernel forget these objects. Returns those of which it knows nothing any more.
-    pub(crate) fn let_go(&mut self, mut inos: Vec<Ino>, mount: &mut Context<'_>) -> Vec<Ino> {
+    /// Has the kernel forget these objects, as far as that takes `most` copies. Returns those of which it knows nothing
+    /// any more. The names of listed files stay: they have not changed, and the node still has them on its list.
+    pub(crate) fn let_go(&mut self, mut inos: Vec<Ino>, most: usize, mount: &mut Context<'_>) -> Vec<Ino> {
         let mut free = Vec::new();
-        for object in inos.iter().flat_map(|ino| mount.copies.cache.objects_of(*ino)).collect::<Vec<_>>() {
+        let objects = Vec::from_iter(inos.iter().flat_map(|ino| mount.copies.cache.objects_of(*ino)).take(most));
+        for object in objects {
             // A name may have gone with the rights of its object.
             let (is_held, is_own) = (mount.copies.cache.holds(&object), mount.copies.cache.is_own(&object));
             if is_held && !self.take(&object, 0, mount) && !is_own {
@@ -61,6 +63,7 @@ impl Kernel {
         mount.copies.give_back(free, mount.out);
         self.tell(mount);
         self.give_back_rights(mount);
+        inos.retain(|ino| mount.copies.cache.objects_of(*ino).next().is_none());
         inos.retain(|ino| Object::all_of(*ino).into_iter().all(|all| self.leaving.range(all).next().is_none()));
         inos
     }

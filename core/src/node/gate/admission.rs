@@ -80,7 +80,7 @@ impl Admission {
     /// under way.
     pub(super) fn is_changing_one_of(&self, object: &Object) -> bool {
         let [.., names] = Object::all_of(object.ino());
-        *object == names.start && self.changing.range(names).any(|(name, _)| name != object)
+        object.is_all_names() && self.changing.range(names).any(|(name, _)| name != object)
     }
 
     pub(super) fn waits(&self, session: SessionId, number: u64) -> bool {

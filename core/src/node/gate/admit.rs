@@ -201,8 +201,8 @@ impl Gate {
             Some(inos) => self.copies.ask_back(&self.copies.given_to_others(inos, by), by, now),
             None => self.copies.ask_back(objects, by, now),
         };
-        // Copies of departed mounts may have filled the last round of recalls.
-        if asked.is_empty() && delegated.is_none_or(|inos| self.copies.given_to_others(inos, by).is_empty()) {
+        // Copies of departed mounts, or names that are gone, may have filled the last round of recalls.
+        if asked.is_empty() && !delegated.is_some_and(|inos| self.copies.are_shared(inos, by)) {
             self.copies.share_names(objects, by, now);
             return true;
         }
@@ -274,6 +274,8 @@ impl Gate {
             return Vec::new();
         };
         self.admission.end(&objects);
+        let all_names = objects.iter().filter(|object| object.is_all_names());
+        all_names.for_each(|names| self.copies.prune_later(names.ino()));
         for ino in tokens {
             self.end_use(ino, here);
         }

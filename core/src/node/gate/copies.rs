@@ -43,6 +43,9 @@ const LISTED_MAX: usize = 4 * LISTED_OF_MOUNT_MAX;
 /// The most copies of one directory's objects that are recalled at once. The next ones follow when these have come back.
 const RECALLED_AT_ONCE: usize = 4_096;
 
+/// The number of listed names that are checked in each tick.
+const PRUNED_AT_ONCE: usize = 4_096;
+
 /// The reason for a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::node) enum CopyUse {
@@ -140,6 +143,17 @@ impl Copies {
                 let _unreadable = holder.listed.remove(object, state);
             }
         }
+    }
+
+    /// Notes that a directory's holder may have deleted names of which it had copies.
+    pub(super) fn prune_later(&mut self, dir: Ino) {
+        self.holders.values_mut().for_each(|holder| holder.listed.prune_later(dir));
+    }
+
+    /// Removes some of the notes about such names.
+    pub(super) fn prune(&mut self, state: &impl Store) {
+        let most = PRUNED_AT_ONCE.div_ceil(self.holders.len().max(1));
+        self.holders.values_mut().for_each(|holder| _ = holder.listed.prune(most, state));
     }
 
     /// Removes copies that were asked back and have come back. Returns the objects of which no copies are left, and how
@@ -326,6 +340,13 @@ impl Copies {
     pub(super) fn given_to_others(&self, inos: &[Ino], than: Option<Conn>) -> Vec<Object> {
         let listed = inos.iter().flat_map(|ino| self.noted(Some(*ino))).filter(|((_, conn), _)| Some(*conn) != than);
         listed.take(RECALLED_AT_ONCE).map(|((object, _), _)| object.clone()).collect()
+    }
+
+    /// Whether other mounts have copies of these files and directories.
+    pub(super) fn are_shared(&self, inos: &[Ino], than: Option<Conn>) -> bool {
+        let mut others = self.holders.iter().filter(|(conn, holder)| Some(**conn) != than && holder.listed.count > 0);
+        others.any(|(_, holder)| inos.iter().any(|ino| holder.listed.has_any_of(*ino)))
+            || !self.given_to_others(inos, than).is_empty()
     }
 
     /// Removes from the object's list the mounts whose copies are no longer valid.

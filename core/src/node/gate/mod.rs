@@ -133,8 +133,9 @@ impl Gate {
         self.copies.lost(conn);
     }
 
-    pub(super) fn expire(&mut self, now: u64) {
-        self.copies.expire(now, FORGOTTEN_AT_ONCE);
+    pub(super) fn expire(&mut self, here: &Here) {
+        self.copies.expire(here.mono(), FORGOTTEN_AT_ONCE);
+        self.copies.prune(&*here.state.read());
     }
 
     /// Returns the time until which this node's mounts may use copies.

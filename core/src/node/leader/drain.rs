@@ -9,7 +9,7 @@
 //!   list, and
 //! * the walks of all nodes that keep data found that they have the replicas that are listed for them.
 //!
-//! All these walks must have begun after the last change of the set of nodes that keep data. All these nodes must have
+//! All these walks must have begun after the last change of the set of nodes that keep data, or stay. All these nodes must have
 //! been heard from a moment ago, and must not have restarted since their walks. Slices that are stored after that
 //! change are stored only on nodes that stay.
 //!

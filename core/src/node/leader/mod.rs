@@ -33,7 +33,7 @@ use crate::limits::SESSION_LEASE_MS;
 use crate::meta::{Fault, Key, Op, Store};
 use crate::protocol::{Item, ToPeer, TreeId, Walked};
 use crate::session::Reply;
-use crate::types::{AccessChange, AccessOrder, Fetching, Ino, NodeId, SessionId, SliceId, Stamp};
+use crate::types::{AccessChange, AccessOrder, Fetching, Ino, Members, NodeId, SessionId, SliceId, Stamp};
 use drain::Drain;
 use members::Changing;
 use merging::Merging;
@@ -344,10 +344,11 @@ impl Leader {
         self.drain.found_spare(spare);
     }
 
-    /// Handles a change of the list of nodes by this entry. `keeping` and `voters` are the nodes that kept data and
-    /// that voted before the change.
-    pub(super) fn members_changed(&mut self, entry: u64, keeping: &[NodeId], voters: &[NodeId], here: &Here) {
-        if here.consensus.members().keeping() != keeping {
+    /// Handles a change of the list of nodes by this entry. `before` is the old list, and `voters` are the nodes that
+    /// voted before the change.
+    pub(super) fn members_changed(&mut self, entry: u64, before: &Members, voters: &[NodeId], here: &Here) {
+        let after = here.consensus.members();
+        if (after.keeping(), after.staying()) != (before.keeping(), before.staying()) {
             self.drain.begins(entry);
         }
         if here.consensus.voters() != voters {

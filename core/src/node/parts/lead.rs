@@ -103,10 +103,10 @@ impl Parts {
         if here.leads() {
             here.consensus.tell_removed(&members);
         }
-        let (keeping, voters) = (here.consensus.members().keeping(), here.consensus.voters().to_vec());
+        let (before, voters) = (here.consensus.members().clone(), here.consensus.voters().to_vec());
         here.members_are(members, out);
         if let Some(leader) = &mut self.leader {
-            leader.members_changed(entry, &keeping, &voters, here);
+            leader.members_changed(entry, &before, &voters, here);
         }
         if here.leads() && !here.consensus.voters().contains(&here.me()) {
             here.consensus.send_appends();

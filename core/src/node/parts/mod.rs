@@ -127,7 +127,7 @@ impl Parts {
 
     /// Looks after this node's mounts, their copies and the tokens, and reports to the leader if that is due.
     pub(super) fn tick(&mut self, here: &mut Here, out: &mut Outbox) {
-        self.gate.expire(here.mono());
+        self.gate.expire(here);
         self.gate.tick(here, out);
         self.ask_for_sessions(here, out);
         self.settle_claims(here, out);

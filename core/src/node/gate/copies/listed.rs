@@ -11,7 +11,8 @@
 //!                                                                         an ordinary copy of 500, which is recalled
 //! ```
 //! Invariant: a name leaves its directory's note before it changes. So the state still says which name has a place.
-//! After a mount's own changes of a delegated directory, a place may have no name any more, and stands for nothing.
+//! After a mount's own changes of a delegated directory, a place may have no name any more. It stands for nothing,
+//! and is pruned after the return.
 
 use crate::meta::{Entry, Fault, Key, Store, Value};
 use crate::types::{Cookie, Ino, Numbers, Object};
@@ -21,6 +22,8 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct Listed {
     names: BTreeMap<Ino, Numbers>,
+    /// The directories that may have places without a name, each with the next place to look at.
+    to_prune: BTreeMap<Ino, Cookie>,
     rights: Numbers,
     wholes: Numbers,
     /// The number of copies.
@@ -58,12 +61,10 @@ impl Listed {
         Ok(was_here)
     }
 
-    /// Removes and returns the copies of a file's or directory's objects, with `names` names at most.
+    /// Removes and returns the copies of a file's or directory's objects, from `names` places at most.
     pub(super) fn remove_all_of(&mut self, ino: Ino, names: usize, state: &impl Store) -> Result<Vec<Object>, Fault> {
         let mut removed = Vec::new();
-        while removed.len() < names
-            && let Some(place) = self.first_place(ino)
-        {
+        for place in self.places(ino, Cookie(0), names) {
             removed.extend(name_at(ino, place, state)?);
             self.count -= usize::from(self.remove_place(ino, place));
         }
@@ -75,8 +76,28 @@ impl Listed {
         Ok(removed)
     }
 
-    fn first_place(&self, dir: Ino) -> Option<Cookie> {
-        Some(Cookie(self.names.get(&dir)?.ranges().next()?.start))
+    pub(super) fn prune_later(&mut self, dir: Ino) {
+        if self.names.contains_key(&dir) {
+            self.to_prune.insert(dir, Cookie(0));
+        }
+    }
+
+    /// Looks at `most` places of one directory, and removes those without a name.
+    pub(super) fn prune(&mut self, most: usize, state: &impl Store) -> Result<(), Fault> {
+        let Some((dir, from)) = self.to_prune.pop_first() else { return Ok(()) };
+        let places = self.places(dir, from, most);
+        self.to_prune.extend(places.get(most - 1).map(|last| (dir, Cookie(last.0 + 1))));
+        for place in places {
+            if name_at(dir, place, state)?.is_none() {
+                self.count -= usize::from(self.remove_place(dir, place));
+            }
+        }
+        Ok(())
+    }
+
+    fn places(&self, dir: Ino, from: Cookie, most: usize) -> Vec<Cookie> {
+        let ranges = self.names.get(&dir).into_iter().flat_map(Numbers::ranges);
+        ranges.flat_map(|range| range.start.max(from.0)..range.end).take(most).map(Cookie).collect()
     }
 
     fn remove_place(&mut self, dir: Ino, place: Cookie) -> bool {

@@ -4,7 +4,7 @@ use super::*;
 use crate::limits::FORGOTTEN_AT_ONCE;
 use crate::meta::ops::ReadDir;
 use crate::meta::testing::World;
-use crate::meta::{Memory, Recording, Step, Txn};
+use crate::meta::{Key, Memory, Recording, Step, Txn};
 use crate::types::{Cookie, Cred, Stamp};
 use proptest::prelude::*;
 
@@ -172,6 +172,22 @@ fn all_names_of_a_large_directory_are_recalled_in_steps() {
         copies.returned(Conn(1), &names, 2);
     }
     assert!(!copies.are_given(Ino::ROOT));
+}
+
+#[test]
+fn the_places_of_names_that_a_holder_has_deleted_take_no_long_step_and_are_pruned() {
+    let ((state, files), mut copies) = (listed_files(RECALLED_AT_ONCE + 10), with_mounts());
+    assert!(files.iter().all(|file| copies.give_file(Conn(1), file, 1)));
+    let mut emptied = state.clone();
+    emptied.0.retain(|key, _| !matches!(key, Key::Entry(..) | Key::Listing(..)));
+    copies.single_out_all_of(Ino::ROOT, &emptied).unwrap();
+    assert!(copies.are_shared(&[Ino::ROOT], None) && !copies.are_shared(&[Ino::ROOT], Some(Conn(1))));
+
+    for (state, are_left) in [(&state, true), (&emptied, false)] {
+        copies.prune_later(Ino::ROOT);
+        copies.prune(state);
+        assert_eq!(copies.are_given(Ino::ROOT), are_left);
+    }
 }
 
 proptest! {
