@@ -2,7 +2,7 @@
 //!
 //! A layout says where a part of a file lies, and has the bytes themselves if they are short. It names the version of
 //! the file's content, and stays true for that version for ever. So a layout needs no copy of its own: it answers a
-//! read while the mount's copy of the inode has the same version.
+//! read while the mount's copy of the inode, or its own record, has the same version.
 //!
 //! Slices move without notice. After a read has missed one, the mount drops all layouts.
 

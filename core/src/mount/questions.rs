@@ -33,7 +33,8 @@ impl MountMachine {
             // The copy comes first, so that later writes wait for this read.
             self.cover(Object::Whole(file), None);
             self.calls.get_mut(id).into_iter().for_each(|running| running.is_covered(now));
-        } else if let Some(reply) = self.known_layout(&query) {
+        }
+        if let Some(reply) = self.known_layout(&query) {
             return self.go_on(id, |running| running.answered(reply, true, now));
         } else if let Some(reply) = self.copies.answer(&self.delegations.records, &cred, &query, now) {
             self.cover_answer(&query, &reply);
@@ -59,7 +60,9 @@ impl MountMachine {
     /// Whether a guess under way will probably answer this question.
     fn waits_for_guess(&mut self, query: &Query) -> bool {
         match query {
-            Query::ReadLayout(read) => self.read_ahead.awaits(read) && self.copies.cache.inode(read.ino).is_some(),
+            Query::ReadLayout(read) => {
+                self.read_ahead.awaits(read) && self.delegations.known_inode(read.ino, &self.copies).is_some()
+            }
             query => self.ahead.waits_for_page(query),
         }
     }

@@ -13,12 +13,15 @@
 //! Invariant: at most [`UNDER_WAY_MAX`] guesses are unanswered, with at most [`SHORT_BYTES_MAX`] of short files.
 
 use super::copies::Copies;
+use super::journal::Journal;
 use super::layouts::{Layouts, WINDOW, Window, window_of};
+use super::records::Records;
 use crate::limits::{FILE_SIZE_MAX, INLINE_WRITE_MAX};
 use crate::meta::ops::ReadLayout;
 use crate::meta::{Inode, Layout, PieceSource};
 use crate::types::{Ino, Kind};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 const UNDER_WAY_MAX: usize = 64;
 /// Short files travel on the stream of all other answers, which they must not hold up.
@@ -53,6 +56,25 @@ struct Reader {
     asked: u64,
 }
 
+/// The files whose layouts can be asked for ahead: those with a copy, and delegated ones without waiting changes.
+#[derive(Clone, Copy)]
+pub(super) struct Files<'m> {
+    pub(super) copies: &'m Copies,
+    pub(super) records: &'m Records,
+    pub(super) journal: &'m Journal,
+}
+
+impl<'m> Files<'m> {
+    fn inode(self, ino: Ino) -> Option<&'m Inode> {
+        self.inodes(ino..Ino(ino.0 + 1)).next().map(|(_, inode)| inode)
+    }
+
+    fn inodes(self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &'m Inode)> {
+        let copied = self.copies.cache.inodes(inos.clone()).filter(move |(ino, _)| !self.records.holds(*ino));
+        self.records.inodes(inos).filter(move |(ino, _)| !self.journal.has_changes_of(*ino)).chain(copied)
+    }
+}
+
 /// Returns the memory for layouts: the eighth of the cache that the copies leave free.
 fn room(copies: &Copies) -> usize {
     copies.caching.bytes / 8
@@ -64,18 +86,18 @@ fn is_short(inode: &Inode) -> bool {
 
 impl ReadAhead {
     /// Notes that a file was opened for reading, and returns the guesses.
-    pub(super) fn opened(&mut self, ino: Ino, copies: &Copies, now: u64) -> Vec<ReadLayout> {
-        let Some(opened) = copies.cache.inode(ino).filter(|inode| is_short(inode)) else { return Vec::new() };
+    pub(super) fn opened(&mut self, ino: Ino, known: Files<'_>, now: u64) -> Vec<ReadLayout> {
+        let Some(opened) = known.inode(ino).filter(|inode| is_short(inode)) else { return Vec::new() };
         self.opened.retain(|(other, at)| *other != ino && now <= at + PATTERN_US);
         let near = self.opened.iter().filter(|(other, _)| other.0.abs_diff(ino.0) <= 2 * GROUP).count();
         let mut files = vec![(ino, opened)];
         if near >= NEIGHBOURS {
             let group = ino.0 - ino.0 % GROUP;
-            let around = copies.cache.inodes(Ino(group.saturating_sub(GROUP))..Ino(group + 2 * GROUP));
+            let around = known.inodes(Ino(group.saturating_sub(GROUP))..Ino(group + 2 * GROUP));
             // The program may read files with the same rights, so no node has to refuse a guess.
             let rights = |inode: &Inode| (inode.uid, inode.gid, inode.mode);
             // In a small cache, the files of the three groups must not push each other out.
-            let longest = room(copies) as u64 / (8 * GROUP);
+            let longest = room(known.copies) as u64 / (8 * GROUP);
             files.extend(
                 around.filter(|(_, inode)| is_short(inode) && inode.size <= longest && rights(inode) == rights(opened)),
             );
@@ -88,17 +110,17 @@ impl ReadAhead {
     }
 
     /// Notes a read, and returns the guesses.
-    pub(super) fn read(&mut self, &ReadLayout { ino, offset, len }: &ReadLayout, copies: &Copies) -> Vec<ReadLayout> {
-        let size = copies.cache.inode(ino).map_or(FILE_SIZE_MAX, |inode| inode.size);
+    pub(super) fn read(&mut self, &ReadLayout { ino, offset, len }: &ReadLayout, known: Files<'_>) -> Vec<ReadLayout> {
+        let size = known.inode(ino).map_or(FILE_SIZE_MAX, |inode| inode.size);
         let end = offset.saturating_add(len.into());
-        if end >= size {
+        if end >= size || known.journal.has_changes_of(ino) {
             return Vec::new();
         }
         // One read of the kernel may overtake another.
         let goes_on = |reader: &Reader| reader.ino == ino && reader.reached.abs_diff(offset) <= 2 * u64::from(len);
-        let known = self.readers.iter().position(goes_on).and_then(|at| self.readers.remove(at));
+        let reader = self.readers.iter().position(goes_on).and_then(|at| self.readers.remove(at));
         let Reader { began, reached, asked, .. } =
-            known.unwrap_or(Reader { ino, began: offset, reached: end, asked: 0 });
+            reader.unwrap_or(Reader { ino, began: offset, reached: end, asked: 0 });
         let reached = reached.max(end);
         let from = asked.max(reached).next_multiple_of(WINDOW);
         let to = size.min(reached + offset.saturating_sub(began).min(AHEAD_MAX));

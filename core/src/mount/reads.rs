@@ -3,10 +3,10 @@
 use super::MountMachine;
 use super::call::{Call, CallId, parts};
 use super::io::{Output, SliceFault};
-use super::read_ahead::ReadAhead;
+use super::read_ahead::{Files, ReadAhead};
 use super::under_way::READ_AHEAD;
 use crate::meta::ops::ReadLayout;
-use crate::meta::{Answer, Query};
+use crate::meta::{Answer, Inode, Query};
 use crate::session::Reply;
 use crate::types::Cred;
 use bytes::Bytes;
@@ -14,10 +14,11 @@ use bytes::Bytes;
 impl MountMachine {
     /// Asks for the bytes that are likely to be read after this call.
     pub(super) fn guess_after(&mut self, call: &Call, cred: &Cred) {
+        let files = Files { copies: &self.copies, records: &self.delegations.records, journal: &self.journal };
         let guesses = match *call {
             _ if !self.copies.caching.guesses => return,
-            Call::Open { ino, read: true, .. } => self.read_ahead.opened(ino, &self.copies, self.now),
-            Call::Read { ino, offset, len, .. } => self.read_ahead.read(&ReadLayout { ino, offset, len }, &self.copies),
+            Call::Open { ino, read: true, .. } => self.read_ahead.opened(ino, files, self.now),
+            Call::Read { ino, offset, len, .. } => self.read_ahead.read(&ReadLayout { ino, offset, len }, files),
             _ => return,
         };
         for guess in guesses {
@@ -35,14 +36,14 @@ impl MountMachine {
         self.wake();
     }
 
-    /// Answers a question for a layout, if the mount has a copy of the file and the layout of that version.
+    /// Answers a question for a layout, if the mount has the file's inode and the layout of that version.
     pub(super) fn known_layout(&mut self, query: &Query) -> Option<Reply> {
         let Query::ReadLayout(read) = query else { return None };
-        if self.delegations.records.holds(read.ino) {
-            return None;
-        }
-        let layout =
-            self.copies.answer_by_inode(read.ino, self.now, |inode| self.read_ahead.layouts.answer(read, inode));
+        let answer = |inode: &Inode| self.read_ahead.layouts.answer(read, inode);
+        let layout = match self.delegations.records.inode(read.ino) {
+            Some(own) => answer(own),
+            None => self.copies.answer_by_inode(read.ino, self.now, answer),
+        };
         layout.map(|layout| Reply::Done(Answer::Layout(layout)))
     }
 

@@ -11,6 +11,7 @@ use crate::types::{Cookie, Ino, Kind, Name};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::iter::Zip;
+use std::ops::Range;
 
 /// The memory that a short name takes.
 const NAME_BYTES: usize = 128;
@@ -87,6 +88,10 @@ impl Records {
 
     pub(super) fn inode(&self, ino: Ino) -> Option<&Inode> {
         self.objects.get(&ino).map(|object| &object.inode)
+    }
+
+    pub(super) fn inodes(&self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &Inode)> {
+        self.objects.range(inos).map(|(ino, object)| (*ino, &object.inode))
     }
 
     pub(super) fn found_by(&self, dir: Ino, name: &Name) -> Option<Entry> {

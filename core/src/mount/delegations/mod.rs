@@ -107,7 +107,7 @@ impl Delegations {
         hinted.chain(copies.cache.found_by(&Object::Entry(dir, name.clone()))).collect()
     }
 
-    fn known_inode<'a>(&'a self, ino: Ino, copies: &'a Copies) -> Option<&'a Inode> {
+    pub(super) fn known_inode<'a>(&'a self, ino: Ino, copies: &'a Copies) -> Option<&'a Inode> {
         self.records.inode(ino).or_else(|| copies.cache.inode(ino))
     }
 

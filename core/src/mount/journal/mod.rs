@@ -205,6 +205,10 @@ impl Journal {
         self.changed.values().any(|position| *position > self.applied)
     }
 
+    pub(super) fn has_changes_of(&self, ino: Ino) -> bool {
+        self.changed.get(&ino).is_some_and(|position| *position > self.applied)
+    }
+
     /// Has a call wait until the changes of an object are applied, or all changes. Returns `false` if they are.
     pub(super) fn wait(&mut self, call: CallId, of: Option<Ino>) -> bool {
         let position = of.map_or(self.last_own, |ino| self.changed.get(&ino).copied().unwrap_or(0));

@@ -132,6 +132,21 @@ fn readers_far_from_the_nodes_ask_for_few_of_their_bytes_and_see_changes() {
 }
 
 #[test]
+fn a_holder_asks_for_few_of_its_own_files_and_reads_its_later_changes() {
+    let cluster = Cluster::start();
+    let mount = Mount::start_with(&cluster.addresses(), &["--metrics", "127.0.0.1:0"]);
+    let dir = mount.folder("own");
+    eventually_ok(TRIES_FOR, || {
+        sh(&dir, "rm -f x*; seq 300 | split -l 1; sync .");
+        let before = metric(&mount, "asked_total");
+        assert_eq!(sh(&dir, "cat x* | cksum"), sh(&dir, "seq 300 | cksum"));
+        let asked = metric(&mount, "asked_total") - before;
+        if asked < 50 { Ok(()) } else { Err(format!("{asked} questions are too many")) }
+    });
+    assert_eq!(sh(&dir, "printf y | dd of=xab conv=notrunc status=none; cat xaa xab xac"), "1\ny\n3\n");
+}
+
+#[test]
 fn writers_to_one_file_do_not_wait_for_each_other() {
     let cluster = Cluster::start();
     let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
