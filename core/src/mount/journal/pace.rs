@@ -26,7 +26,8 @@ impl Pace {
         let sends = waited >= if is_large { self.pause.min(PAUSE_MIN_US) } else { self.pause };
         if sends {
             let follows = waited < self.pause + PAUSE_MAX_US;
-            (self.sent, self.pause) = (now, if follows { 2 * self.pause } else { 0 }.clamp(PAUSE_MIN_US, PAUSE_MAX_US));
+            self.pause = if follows { (2 * self.pause).clamp(PAUSE_MIN_US, PAUSE_MAX_US) } else { PAUSE_MIN_US };
+            self.sent = now;
         }
         sends
     }
