@@ -73,7 +73,7 @@ impl Records {
         self.objects.len() > DELEGATED_MAX / 8 * eighths
     }
 
-    /// Whether the names do.
+    /// Whether the names take more than this many eighths of their room.
     pub(super) fn names_fill(&self, eighths: usize) -> bool {
         self.names > self.names_max() / 8 * eighths
     }

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 const UNUSED_US: u64 = 10_000_000;
 const UNLINKED_US: u64 = 1_200_000;
 const WITH_A_RECALL_US: u64 = 200_000;
-/// The same for a directory while the names are nearly too many.
+/// The time after which an unused directory is returned while there is little room for names.
 const CROWDED_US: u64 = 1_000_000;
 const SWEEP_US: u64 = 200_000;
 

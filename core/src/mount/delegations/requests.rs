@@ -94,7 +94,7 @@ impl Delegations {
         files_among(&entries).chain(self.swept_after(dir, room, copies)).collect()
     }
 
-    /// Returns those among them that lie in other directories.
+    /// Returns the objects that a sweep will probably reach in other directories than this one.
     fn swept_after(&self, dir: Ino, room: usize, copies: &Copies) -> Vec<Ino> {
         let parent = |dir: &Ino| self.known_inode(*dir, copies).map(|dir| dir.parent).filter(|up| *up != Ino::ROOT);
         let mut above: Vec<Ino> = std::iter::successors(parent(&dir), parent).take(LEVELS_MAX).collect();

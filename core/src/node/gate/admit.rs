@@ -275,7 +275,7 @@ impl Gate {
         };
         self.admission.end(&objects);
         let all_names = objects.iter().filter(|object| object.is_all_names());
-        all_names.for_each(|names| self.copies.prune_later(names.ino()));
+        all_names.for_each(|names| self.copies.changed_hands(names.ino()));
         for ino in tokens {
             self.end_use(ino, here);
         }

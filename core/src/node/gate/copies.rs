@@ -145,12 +145,14 @@ impl Copies {
         }
     }
 
-    /// Notes that a directory's holder may have deleted names of which it had copies.
-    pub(super) fn prune_later(&mut self, dir: Ino) {
-        self.holders.values_mut().for_each(|holder| holder.listed.prune_later(dir));
+    /// Notes that an object was delegated or returned. Its peace ends, because a holder's changes need no
+    /// recalls. Its holder may have deleted names of which it had copies.
+    pub(super) fn changed_hands(&mut self, ino: Ino) {
+        Object::all_of(ino).iter().for_each(|all| _ = self.peace.remove(&quiet(&all.start)));
+        self.holders.values_mut().for_each(|holder| holder.listed.prune_later(ino));
     }
 
-    /// Removes some of the notes about such names.
+    /// Removes some of the notes about deleted names.
     pub(super) fn prune(&mut self, state: &impl Store) {
         let most = PRUNED_AT_ONCE.div_ceil(self.holders.len().max(1));
         self.holders.values_mut().for_each(|holder| _ = holder.listed.prune(most, state));

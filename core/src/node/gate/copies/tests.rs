@@ -184,10 +184,23 @@ fn the_places_of_names_that_a_holder_has_deleted_take_no_long_step_and_are_prune
     assert!(copies.are_shared(&[Ino::ROOT], None) && !copies.are_shared(&[Ino::ROOT], Some(Conn(1))));
 
     for (state, are_left) in [(&state, true), (&emptied, false)] {
-        copies.prune_later(Ino::ROOT);
+        copies.changed_hands(Ino::ROOT);
         copies.prune(state);
         assert_eq!(copies.are_given(Ino::ROOT), are_left);
     }
+}
+
+#[test]
+fn a_delegation_ends_the_peace_that_its_recall_began() {
+    let mut copies = with_mounts();
+    let objects = [Object::Whole(Ino(5)), Object::Rights(Ino(5)), Object::Entry(Ino(5), name("f"))];
+    let given = |copies: &mut Copies| objects.each_ref().map(|object| copies.give(Conn(1), object, CopyUse::Saves, 1));
+    assert_eq!(given(&mut copies), [true; 3]);
+    copies.ask_back(&objects, None, 1);
+    copies.returned(Conn(1), &objects, 1);
+    assert_eq!(given(&mut copies), [false; 3]);
+    copies.changed_hands(Ino(5));
+    assert_eq!(given(&mut copies), [true; 3]);
 }
 
 proptest! {
