@@ -33,6 +33,10 @@ impl MountMachine {
             // The copy comes first, so that later writes wait for this read.
             self.cover(Object::Whole(file), None);
             self.calls.get_mut(id).into_iter().for_each(|running| running.is_covered(now));
+            // Without a copy, the read is repeated for a while. An answer from here would repeat it at once, and for ever.
+            if !self.copies.cache.holds(&Object::Whole(file)) {
+                return self.ask_after_journal(id, cred, query);
+            }
         }
         if let Some(reply) = self.known_layout(&query) {
             return self.go_on(id, |running| running.answered(reply, true, now));
@@ -43,7 +47,11 @@ impl MountMachine {
         } else if self.waits_for_guess(&query) {
             return self.park(id);
         }
-        if !self.journal.wait(id, subject) {
+        self.ask_after_journal(id, cred, query);
+    }
+
+    fn ask_after_journal(&mut self, id: CallId, cred: Cred, query: Query) {
+        if !self.journal.wait(id, query.subject()) {
             self.ask_for_program(id, cred, query);
         }
     }
