@@ -143,7 +143,7 @@ impl MountMachine {
             self.session.withdraw_question(RENEWAL);
             self.ask_node(RENEWAL, Cred::ROOT, GetTerms {}.into(), false);
         }
-        if let Some(page) = self.delegations.next_page() {
+        if let Some(page) = self.delegations.loading.next_page() {
             self.session.withdraw_question(LOADING);
             self.ask_node(LOADING, Cred::ROOT, page, false);
         }

@@ -11,10 +11,10 @@
 //! * one directory is loaded at a time;
 //! * a directory is used only if it has as many names as its inode says.
 
-use super::Delegations;
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::ops::ReadDir;
 use crate::meta::{Answer, Entry, Query};
+use crate::mount::records::Records;
 use crate::session::Reply;
 use crate::types::{Cookie, Ino};
 
@@ -59,42 +59,42 @@ impl Loading {
     pub(super) fn stop(&mut self) {
         self.stage = Stage::Idle;
     }
-}
 
-impl Delegations {
     /// Begins to load a directory, if the mount has got it.
-    pub(super) fn begin_loading(&mut self, dir: Ino) {
-        if self.records.holds(dir) {
-            self.records.incomplete = Some(dir);
-            self.loading.stage = Stage::Due(dir, Cookie(0));
+    pub(super) fn begin(&mut self, dir: Ino, records: &mut Records) {
+        if records.holds(dir) {
+            records.incomplete = Some(dir);
+            self.stage = Stage::Due(dir, Cookie(0));
         } else {
-            self.loading.stop();
+            self.stop();
         }
     }
 
     /// Returns the question for the next page, if it is due. No answer to an earlier one may be taken after that.
     pub(crate) fn next_page(&mut self) -> Option<Query> {
-        let Stage::Due(ino, after) = self.loading.stage else { return None };
-        self.loading.stage = Stage::Asked(ino);
-        Some(ReadDir { ino, after, max: self.loading.page as u32, attrs: false }.into())
+        let Stage::Due(ino, after) = self.stage else { return None };
+        self.stage = Stage::Asked(ino);
+        Some(ReadDir { ino, after, max: self.page as u32, attrs: false }.into())
     }
 
-    pub(crate) fn page_came(&mut self, reply: Reply, now: u64) {
-        let Stage::Asked(dir) = self.loading.stage else { return };
-        let Reply::Done(Answer::Listing { entries, end }) = reply else { return self.give_up(dir, now) };
+    /// Takes the answer for a page. Fails with the directory if that cannot be loaded, and has to be returned.
+    pub(super) fn page_came(&mut self, reply: Reply, records: &mut Records, now: u64) -> Result<(), Ino> {
+        let Stage::Asked(dir) = self.stage else { return Ok(()) };
+        let Reply::Done(Answer::Listing { entries, end }) = reply else { return Err(dir) };
         let last = entries.last().map(|last| last.cookie);
         for entry in entries {
             let (name, entry) = (entry.name, Entry { ino: entry.ino, kind: entry.kind, cookie: entry.cookie });
-            self.records.keep_name(dir, name, Some(entry));
+            records.keep_name(dir, name, Some(entry));
         }
-        self.records.is_used(dir, now);
+        records.is_used(dir, now);
         match last {
-            Some(last) if !end => self.loading.stage = Stage::Due(dir, last),
-            _ if self.records.has_all_names_of(dir) => {
-                self.records.incomplete = None;
-                self.loading.stop();
+            Some(last) if !end => self.stage = Stage::Due(dir, last),
+            _ if records.has_all_names_of(dir) => {
+                records.incomplete = None;
+                self.stop();
             }
-            _ => self.give_up(dir, now),
+            _ => return Err(dir),
         }
+        Ok(())
     }
 }

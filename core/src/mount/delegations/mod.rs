@@ -234,7 +234,7 @@ impl Delegations {
             }
             &Op::DelegateLarge(DelegateLarge { dir }) => {
                 self.records.unpin(dir);
-                self.begin_loading(dir);
+                self.loading.begin(dir, &mut self.records);
             }
             Op::Forward(Forward { op, held, made, .. }) => {
                 held.iter().chain(made).for_each(|ino| self.records.unpin(*ino));
@@ -246,6 +246,13 @@ impl Delegations {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Takes a page of the large directory that is being loaded.
+    pub(super) fn page_came(&mut self, reply: Reply, now: u64) {
+        if let Err(dir) = self.loading.page_came(reply, &mut self.records, now) {
+            self.give_up(dir, now);
         }
     }
 
