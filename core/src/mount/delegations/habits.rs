@@ -7,6 +7,7 @@
 //! cost more than a delegation by then. Each recall makes the streak four times as long, unless the delegation had paid
 //! off. A large directory costs more, so it takes a streak in proportion to its size.
 
+use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::Op;
 use crate::types::Ino;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -105,9 +106,10 @@ impl Habits {
         self.sweep.changes
     }
 
-    /// Notes a request for this many objects.
+    /// Notes a request for this many objects. A small one in a long sweep means that enough is held already.
     pub(super) fn has_asked_for(&mut self, objects: usize) {
-        self.sweep.low_at = (objects > 0).then_some(self.sweep.changes + objects / 2);
+        let ahead = objects.max(self.sweep.changes.min(DELEGATED_AT_ONCE));
+        self.sweep.low_at = (objects > 0).then_some(self.sweep.changes + ahead / 2);
     }
 
     pub(super) fn runs_low(&self) -> bool {
@@ -234,6 +236,15 @@ mod tests {
         assert_eq!([2_000, 100_000].map(|names| streak(&mut habits, names)), [8, 391]);
         habits.leave_alone(DIR, 1);
         assert_eq!(streak(&mut habits, 100_000), 782);
+    }
+
+    #[test]
+    fn a_small_request_in_a_long_sweep_is_not_followed_by_another_one_at_once() {
+        let (mut habits, rmdir) = (Habits::default(), Rmdir { dir: DIR, name: Name::first() }.into());
+        (0..5_000).for_each(|_| habits.count(&rmdir, 1));
+        habits.has_asked_for(1);
+        let changes = (0..5_000).take_while(|_| (!habits.runs_low()).then(|| habits.count(&rmdir, 1)).is_some());
+        assert_eq!(changes.count(), DELEGATED_AT_ONCE / 2);
     }
 
     #[test]

@@ -116,9 +116,9 @@ fn removing_a_tree_waits_for_few_commits() {
     let cluster = Cluster::start();
     let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
     let small = "for d in $(seq 300); do mkdir t/$d; : > t/$d/f; : > t/$d/g; done";
-    let large = "cd t; seq 2500 | xargs touch";
+    let large = "cd t; seq 6000 | xargs touch";
     // On a busy machine a lease may run out, and then each change waits.
-    for (make, most) in [(small, 150), (large, 250)] {
+    for (make, most) in [(small, 150), (large, 600)] {
         eventually_ok(2 * PATIENCE, || {
             sh(b.dir(), &format!("mkdir -p top; cd top; mkdir t; {make}"));
             sh(a.dir(), "ls -lR top");
