@@ -89,6 +89,10 @@ pub enum Planted {
     NameOvertakesBytes,
     /// The locks that a mount has granted by itself never reach the log.
     LocksStayAtMount,
+    /// A kernel keeps the name of an object that was made ahead for a second longer than it may.
+    MadeNamesKept,
+    /// A kernel keeps the attributes of an object that was made ahead for a second longer than it may.
+    MadeAttributesKept,
 }
 
 impl Planted {
@@ -128,7 +132,7 @@ impl Planted {
     ];
 
     /// The mistakes that need a plan with mounts that work ahead.
-    pub const AHEAD: [Planted; 10] = [
+    pub const AHEAD: [Planted; 12] = [
         Planted::ReturnOvertakes,
         Planted::ReaderIgnoresHolder,
         Planted::LeaderForgetsHolders,
@@ -139,6 +143,8 @@ impl Planted {
         Planted::NumbersUsedTwice,
         Planted::NameOvertakesBytes,
         Planted::LocksStayAtMount,
+        Planted::MadeNamesKept,
+        Planted::MadeAttributesKept,
     ];
 
     pub fn name(self) -> &'static str {
@@ -185,6 +191,8 @@ impl Planted {
             Planted::NumbersUsedTwice => "numbers-used-twice",
             Planted::NameOvertakesBytes => "name-overtakes-bytes",
             Planted::LocksStayAtMount => "locks-stay-at-mount",
+            Planted::MadeNamesKept => "made-names-kept",
+            Planted::MadeAttributesKept => "made-attributes-kept",
         }
     }
 

@@ -117,6 +117,7 @@ impl MountMachine {
         self.delegations.changed(&replay, records, self.now);
         self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay.op, &used, mount));
         replay.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));
+        replay.made.into_iter().for_each(|made| self.cover_object(made));
         self.journal.record(cred, replay, used.into_iter());
         self.out.push(Output::Ahead(id));
         self.go_on(id, |running| running.changed(answer));

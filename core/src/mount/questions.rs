@@ -174,9 +174,13 @@ impl MountMachine {
                 continue;
             }
             self.cover_name(list.ino, &file.name);
-            self.cover(Object::Rights(file.ino), None);
-            self.cover(Object::Whole(file.ino), None);
+            self.cover_object(file.ino);
         }
+    }
+
+    pub(super) fn cover_object(&mut self, ino: Ino) {
+        self.cover(Object::Rights(ino), None);
+        self.cover(Object::Whole(ino), None);
     }
 
     pub(super) fn cover_name(&mut self, dir: Ino, name: &Name) {

@@ -73,16 +73,10 @@ impl<C: Caller> Adapter<C> {
         reply: R,
         finish: impl FnOnce(R, Done) + Send + 'static,
     ) {
-        match call {
+        self.carry_kept(request, call, reply, move |reply, result, _kept| match result {
+            Ok(done) => finish(reply, done),
             Err(errno) => reply.refuse(errno),
-            Ok(call) => {
-                let done = move |result, _kept| match result {
-                    Ok(done) => finish(reply, done),
-                    Err(errno) => reply.refuse(errno),
-                };
-                self.call(who(request), call, Box::new(done));
-            }
-        }
+        });
     }
 
     /// Waits until there is room for `bytes`, and only then builds the call and runs it. The room stays taken until the
@@ -121,14 +115,17 @@ impl<C: Caller> Adapter<C> {
     }
 
     /// Runs a call whose answer the kernel may cache. `finish` also sends the reply if the call fails.
-    fn carry_kept<R: Send + 'static>(
+    fn carry_kept<R: Refuse>(
         &self,
         request: &Request,
-        call: Call,
+        call: Result<Call, Errno>,
         reply: R,
         finish: impl FnOnce(R, Result<Done, Errno>, Kept) + Send + 'static,
     ) {
-        self.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept)));
+        match call {
+            Err(errno) => reply.refuse(errno),
+            Ok(call) => self.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept))),
+        }
     }
 }
 
@@ -157,7 +154,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn getattr(&self, request: &Request, number: INodeNo, _fh: Option<FileHandle>, reply: ReplyAttr) {
-        self.carry_kept(request, ask(GetAttr { ino: self.root.ino(number) }), reply, answer::shown);
+        self.carry_kept(request, Ok(ask(GetAttr { ino: self.root.ino(number) })), reply, answer::shown);
     }
 
     fn setattr(
@@ -209,13 +206,13 @@ impl<C: Caller> Filesystem for Adapter<C> {
             let (kind, mode) = (mknod_kind(mode)?, permissions(mode & !umask));
             Ok(change(Mknod { dir: self.root.ino(parent), name, kind, mode, rdev }))
         });
-        self.carry(request, call, reply, answer::entry);
+        self.carry_kept(request, call, reply, answer::entry);
     }
 
     fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
         let mode = permissions(mode & !umask);
         let call = file_name(name).map(|name| change(Mkdir { dir: self.root.ino(parent), name, mode }));
-        self.carry(request, call, reply, answer::entry);
+        self.carry_kept(request, call, reply, answer::entry);
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -231,7 +228,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
         let call = file_name(name)
             .and_then(|name| Ok(change(Symlink { dir: self.root.ino(parent), name, target: symlink_target(target)? })));
-        self.carry(request, call, reply, answer::entry);
+        self.carry_kept(request, call, reply, answer::entry);
     }
 
     fn rename(
@@ -251,12 +248,12 @@ impl<C: Caller> Filesystem for Adapter<C> {
     fn link(&self, request: &Request, number: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let call =
             file_name(name).map(|name| change(Link { ino: self.root.ino(number), dir: self.root.ino(parent), name }));
-        self.carry(request, call, reply, answer::entry);
+        self.carry_kept(request, call, reply, answer::entry);
     }
 
     fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
         let Opening { read, write, exec } = opening(flags.0);
-        let call = Call::Open { ino: self.root.ino(number), read, write, exec };
+        let call = Ok(Call::Open { ino: self.root.ino(number), read, write, exec });
         let parallel = self.parallel_writes;
         self.carry_kept(request, call, reply, move |reply, result, kept| answer::opened(reply, result, kept, parallel));
     }
@@ -272,11 +269,10 @@ impl<C: Caller> Filesystem for Adapter<C> {
         reply: ReplyCreate,
     ) {
         let parallel = self.parallel_writes;
-        let finish = move |reply, result, _kept| answer::created(reply, result, parallel);
-        match create(self.root.ino(parent), name, permissions(mode & !umask), flags) {
-            Err(errno) => reply.refuse(errno),
-            Ok(call) => self.carry_kept(request, call, reply, finish),
-        }
+        let call = create(self.root.ino(parent), name, permissions(mode & !umask), flags);
+        self.carry_kept(request, call, reply, move |reply, result, kept| {
+            answer::created(reply, result, kept, parallel)
+        });
     }
 
     fn read(

@@ -66,25 +66,25 @@ pub(super) fn unexpected(reply: impl Refuse, done: &Done) {
     reply.refuse(Errno::EIO);
 }
 
-pub(super) fn entry(reply: ReplyEntry, done: Done) {
-    match done {
-        Done::Answer(Answer::Attr(attr)) => reply.entry(&KEPT, &file_attr(&attr), GENERATION),
-        other => unexpected(reply, &other),
+/// Replies with the object that a name stands for.
+pub(super) fn entry(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept) {
+    match result {
+        Ok(Done::Answer(Answer::Attr(attr))) => {
+            reply.entry_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), GENERATION);
+        }
+        Ok(other) => unexpected(reply, &other),
+        Err(why) => reply.refuse(why),
     }
 }
 
 /// Replies with the object that a name stands for, or that the name does not exist. Both replies say how long the
 /// kernel may cache them.
 pub(super) fn found(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept) {
-    let entry = left(kept.entry);
+    let time = left(kept.entry);
     match result {
-        Ok(Done::Answer(Answer::Attr(attr))) => {
-            reply.entry_with_ttls(&left(kept.attr), &entry, &file_attr(&attr), GENERATION);
-        }
-        Ok(other) => unexpected(reply, &other),
         // A reply without an object says that the name does not exist.
-        Err(Errno::ENOENT) if !entry.is_zero() => reply.entry_with_ttls(&KEPT, &entry, &no_object(), GENERATION),
-        Err(why) => reply.refuse(why),
+        Err(Errno::ENOENT) if !time.is_zero() => reply.entry_with_ttls(&KEPT, &time, &no_object(), GENERATION),
+        result => entry(reply, result, kept),
     }
 }
 
@@ -139,10 +139,12 @@ pub(super) fn opened_dir(reply: ReplyOpen, done: Done) {
 /// Replies to a create, which the kernel sends only after it found no such name. Another mount may have made a symbolic
 /// link or a pipe with that name since. The kernel has to follow the link or open the pipe by itself, and ESTALE makes
 /// it look up the name again.
-pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, is_parallel: bool) {
+pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, kept: Kept, is_parallel: bool) {
     match result {
         Ok(Done::Opened { handle, attr }) => {
-            reply.created(&KEPT, &file_attr(&attr), GENERATION, FileHandle(handle.0), flags(Pages::No, is_parallel));
+            // fuser takes one time for the name and the attributes.
+            let time = left(kept.entry.min(kept.attr));
+            reply.created(&time, &file_attr(&attr), GENERATION, FileHandle(handle.0), flags(Pages::No, is_parallel));
         }
         Ok(other) => unexpected(reply, &other),
         Err(Errno::ELOOP | Errno::ENXIO) => reply.refuse(Errno::ESTALE),

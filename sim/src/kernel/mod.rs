@@ -109,12 +109,8 @@ impl Kernel {
         }
         match (act, outcome) {
             (Act::Lookup { dir, name } | Act::Owner { dir, name }, Ok(Done::Answer(Answer::Attr(attr)))) => {
-                if valid.entry > 0 {
-                    self.names.insert((*dir, name_of(*name)), (Some(attr.clone()), valid.entry + TICK_US));
-                }
-                if valid.attr > 0 && !self.forgot_since(attr.ino, since) {
-                    self.attrs.insert(attr.ino, (attr.clone(), valid.attr + TICK_US));
-                }
+                let valid = if self.forgot_since(attr.ino, since) { Valid { attr: 0, ..valid } } else { valid };
+                self.keep((*dir, name_of(*name)), attr, valid);
             }
             (Act::Lookup { dir, name } | Act::Owner { dir, name }, Err(Errno::ENOENT)) if valid.entry > 0 => {
                 self.names.insert((*dir, name_of(*name)), (None, valid.entry + TICK_US));
@@ -131,6 +127,14 @@ impl Kernel {
                     self.hear(&Act::Lookup { dir: *dir, name: name_id(&entry.name) }, since, &found, valid);
                 }
             }
+            (
+                Act::Create { dir, name, .. } | Act::Mkdir { dir, name } | Act::Symlink { dir, name },
+                Ok(Done::Answer(Answer::Attr(attr)) | Done::Opened { attr, .. }),
+            ) => {
+                self.names.remove(&(*dir, name_of(*name)));
+                // The kernel takes these attributes even if it was told to forget them meanwhile.
+                self.keep((*dir, name_of(*name)), attr, valid);
+            }
             (Act::Rename { dir, name, new_dir, new_name, how }, Ok(_)) => {
                 let (old, new) = ((*dir, name_of(*name)), (*new_dir, name_of(*new_name)));
                 let (moved, there) = (self.names.remove(&old), self.names.remove(&new));
@@ -146,6 +150,16 @@ impl Kernel {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Keeps a name and the attributes of its object, as far as the mount allows.
+    fn keep(&mut self, name: (Ino, Name), attr: &Attr, valid: Valid) {
+        if valid.entry > 0 {
+            self.names.insert(name, (Some(attr.clone()), valid.entry + TICK_US));
+        }
+        if valid.attr > 0 {
+            self.attrs.insert(attr.ino, (attr.clone(), valid.attr + TICK_US));
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Only the mount steps the machine. So a function here returns the machine's next input, if there is one.
 
-use super::mistakes::listing_kept;
+use super::mistakes::really_kept;
 use super::shell::Shell;
 use crate::check::{Act, Saw};
 use crate::kernel::directories::{is_being_changed, is_locked, keeps_from_forgetting};
@@ -312,8 +312,7 @@ impl Computer {
             && let Some(pending) = &self.processes[at].pending
         {
             let since = self.processes[at].since;
-            let is_listing = matches!(pending.act, Act::List { .. });
-            let valid = if is_listing { listing_kept(scene, shell.clock().mono(scene.now), valid) } else { valid };
+            let valid = really_kept(scene, &pending.act, shell.clock().mono(scene.now), valid);
             self.kernel.hear(&pending.act, since, &outcome, valid);
             if let Some(read) = self.processes[at].reads.take() {
                 outcome = match self.kernel.page_reply(read, since, outcome, valid) {

@@ -1,5 +1,6 @@
 //! The mistakes that a mount's shell makes on purpose with the messages between its machine and the node.
 
+use crate::check::Act;
 use crate::planted::Planted;
 use crate::scene::Scene;
 use baton_core::meta::ops::{Return, WriteAt};
@@ -149,15 +150,24 @@ fn is_missed(planted: Planted, object: &Object) -> bool {
     }
 }
 
-/// Returns the times for which the kernel really keeps the entries of a listing.
-pub(super) fn listing_kept(scene: &mut Scene, now: u64, valid: Valid) -> Valid {
-    if valid.entry > 0 {
-        scene.count("listing that a kernel keeps");
+/// Returns the times for which the kernel really keeps the reply to an act.
+pub(super) fn really_kept(scene: &mut Scene, act: &Act, now: u64, valid: Valid) -> Valid {
+    let is_listing = matches!(act, Act::List { .. });
+    let makes = matches!(act, Act::Create { .. } | Act::Mkdir { .. } | Act::Symlink { .. });
+    let is_kept = valid.entry > 0;
+    if is_kept && (is_listing || makes) {
+        scene.count(if makes { "new object that a kernel keeps" } else { "listing that a kernel keeps" });
     }
-    match (scene.plan.planted, valid.entry) {
-        (Some(Planted::ListedNamesKept), 1..) => Valid { entry: valid.entry + 1_000_000, ..valid },
-        (Some(Planted::ListedAttributesKept), 1..) => Valid { attr: valid.attr + 1_000_000, ..valid },
-        (Some(Planted::ListingUncovered), 0) => Valid { entry: now + 100_000, attr: now + 100_000, ..valid },
+    let longer_name = Valid { entry: valid.entry + 1_000_000, ..valid };
+    let longer_attributes = Valid { attr: valid.attr + 1_000_000, ..valid };
+    match (scene.plan.planted, is_kept) {
+        (Some(Planted::ListedNamesKept), true) if is_listing => longer_name,
+        (Some(Planted::ListedAttributesKept), true) if is_listing => longer_attributes,
+        (Some(Planted::ListingUncovered), false) if is_listing => {
+            Valid { entry: now + 100_000, attr: now + 100_000, ..valid }
+        }
+        (Some(Planted::MadeNamesKept), true) if makes => longer_name,
+        (Some(Planted::MadeAttributesKept), true) if makes => longer_attributes,
         _ => valid,
     }
 }

@@ -19,6 +19,16 @@ pub(crate) enum End {
     Opened(Attr),
 }
 
+impl End {
+    /// Returns the object whose attributes the kernel gets.
+    pub(crate) fn shows(&self) -> Option<Ino> {
+        match self {
+            End::Done(Done::Answer(Answer::Attr(attr))) | End::Opened(attr) => Some(attr.ino),
+            End::Done(_) => None,
+        }
+    }
+}
+
 /// Runs a call's code from its first line.
 pub(crate) fn run(call: &Call, flow: &mut Flow<'_>) -> Step<End> {
     Ok(match call {

@@ -134,6 +134,16 @@ impl Call {
         }
     }
 
+    /// Returns the name under which the call makes an object.
+    pub(super) fn makes(&self) -> Option<Object> {
+        let (dir, name) = match self {
+            Call::Create(create) => (create.dir, &create.name),
+            Call::Do(op @ (Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_))) => op.names().pop()?,
+            _ => return None,
+        };
+        Some(Object::Entry(dir, name.clone()))
+    }
+
     /// Whether the kernel has this directory locked while the call lasts.
     pub(super) fn is_in(&self, dir: Ino) -> bool {
         match self {

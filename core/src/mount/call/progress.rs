@@ -197,6 +197,7 @@ impl Running {
 
     /// Takes the answer to a change that the mount has made by itself.
     pub(crate) fn changed(&mut self, answer: Answer) -> Next {
+        self.under_copies = true;
         match (&self.want, answer) {
             (Some(Want::Put(bytes)), Answer::Written { offset, attr }) => {
                 Next::End(Ok(End::Done(Done::Written { offset, len: bytes.len() as u64, attr })))

@@ -34,6 +34,7 @@ impl Kernel {
         if !running.under_copies || !mount.copies.lease.is_valid(mount.now) {
             return Valid::default();
         }
+        let found = outcome.as_ref().ok().and_then(End::shows);
         match &running.call {
             Call::Ask(Query::ReadDir(list)) if list.attrs => match outcome {
                 Ok(End::Done(Done::Answer(Answer::Listing { entries, .. }))) => {
@@ -42,13 +43,7 @@ impl Kernel {
                 }
                 _ => Valid::default(),
             },
-            Call::Ask(query) => {
-                let found = match outcome {
-                    Ok(End::Done(Done::Answer(Answer::Attr(attr)))) => Some(attr.ino),
-                    _ => None,
-                };
-                validity(query, found, mount.copies, mount.now)
-            }
+            Call::Ask(query) => validity(query, found, mount.copies, mount.now),
             Call::Open { write: false, .. } => match outcome {
                 // The kernel asks for each listing, because only a new one renews the times of its entries.
                 Ok(End::Opened(attr)) if attr.kind == Kind::File => {
@@ -56,7 +51,11 @@ impl Kernel {
                 }
                 _ => Valid::default(),
             },
-            _ => Valid::default(),
+            // No notice can overtake the reply unnoticed: the kernel has the directory locked, and knows no such object.
+            call => match call.makes().filter(|_| found.is_some()) {
+                Some(name) => validity_of_name(&name, found, mount.copies, mount.now),
+                None => Valid::default(),
+            },
         }
     }
 
@@ -99,19 +98,21 @@ fn validity(query: &Query, found: Option<Ino>, copies: &mut Copies, now: u64) ->
         (Query::GetAttr(_), Some(whole)) => {
             Valid { attr: copies.let_kernel_keep(&whole, u64::MAX / 2, now), ..Valid::default() }
         }
-        (Query::Lookup(_), Some(entry)) => {
-            let longest = longest(&entry, copies, now);
-            let (entry, attr) = match found {
-                Some(ino) => (
-                    let_kernel_keep_name(copies, &entry, ino, longest, now),
-                    copies.let_kernel_keep_found(ino, longest, now),
-                ),
-                None => (copies.let_kernel_keep(&entry, longest, now), 0),
-            };
-            Valid { entry, attr, ..Valid::default() }
-        }
+        (Query::Lookup(_), Some(name)) => validity_of_name(&name, found, copies, now),
         _ => Valid::default(),
     }
+}
+
+/// Returns for how long the kernel may keep a name, and the attributes of the object that it stands for.
+fn validity_of_name(name: &Object, found: Option<Ino>, copies: &mut Copies, now: u64) -> Valid {
+    let longest = longest(name, copies, now);
+    let (entry, attr) = match found {
+        Some(ino) => {
+            (let_kernel_keep_name(copies, name, ino, longest, now), copies.let_kernel_keep_found(ino, longest, now))
+        }
+        None => (copies.let_kernel_keep(name, longest, now), 0),
+    };
+    Valid { entry, attr, ..Valid::default() }
 }
 
 /// Returns for how long the kernel may know a name: the longer, the longer nobody has asked the name back.

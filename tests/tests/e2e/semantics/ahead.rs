@@ -131,6 +131,39 @@ fn removing_a_tree_waits_for_few_commits() {
 }
 
 #[test]
+fn the_kernel_keeps_what_a_holder_has_made_until_another_mount_changes_it() {
+    const ROUNDS: u64 = 100;
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let lookups = || {
+        let metrics = a.metrics();
+        let is_wanted = |line: &&str| line.starts_with("baton_mount_call_seconds_count") && line.contains("Lookup");
+        metrics.lines().find(is_wanted).unwrap().rsplit(' ').next().unwrap().parse::<u64>().unwrap()
+    };
+    let dir = a.folder("d");
+    let mut names = (0..).map(|number| format!("d/{number}"));
+    // On a busy machine a lease may run out, and then the kernel keeps nothing.
+    eventually_ok(PATIENCE, || {
+        let before = lookups();
+        for name in names.by_ref().take(ROUNDS as usize) {
+            File::create_new(a.path(&name)).unwrap();
+            fs::metadata(a.path(&name)).unwrap();
+        }
+        // The kernel looks each name up once, before it makes the file.
+        let asked = lookups() - before;
+        if asked < ROUNDS * 3 / 2 { Ok(()) } else { Err(format!("{asked} lookups in {}", dir.display())) }
+    });
+    for name in names.take(10).map(|name| a.folder(&name).join("file")) {
+        let there = b.dir().join(name.strip_prefix(a.dir()).unwrap());
+        File::create_new(&name).unwrap();
+        fs::write(&there, "four").unwrap();
+        assert_eq!(fs::metadata(&name).unwrap().len(), 4);
+        fs::remove_file(there).unwrap();
+        assert!(!name.exists());
+    }
+}
+
+#[test]
 fn fsync_o_sync_and_a_durable_close_wait_for_the_nodes_and_a_plain_write_does_not() {
     if ran_alone() {
         return;
