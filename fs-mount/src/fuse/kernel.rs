@@ -7,6 +7,9 @@
 //! process, too. So three threads that hold no lock send the notices: one for attributes, one for pages and one for
 //! names. Nothing depends on how long the last two take (see the machine's `copies` and `pages`).
 //!
+//! Notices about names pass through the thread for attributes, so that they overtake none of its notices. A file leaves
+//! the kernel with its name, and the mount has to wait if the kernel does not know a file that it is told to forget.
+//!
 //! A name that programs may be using is not dropped: the kernel keeps the name and revalidates it before the next use.
 //! Linux before 6.2 cannot do that. Such a kernel gets no notice about these names, and uses them until their time runs
 //! out.
@@ -77,14 +80,15 @@ impl Kernel {
     /// first.
     pub fn start(device: OwnedFd, root: Root, expires_names: bool, mount: impl Forgetting) -> io::Result<Kernel> {
         let (device, mount) = (Arc::new(Device { file: device, root }), Arc::new(mount));
-        let start = |name: &str| {
+        let start = |name: &str, names: Option<Sender<Forget>>| {
             let (tell, told) = channel();
             let (device, mount) = (device.clone(), mount.clone());
-            let work = move || forget_all(&device, &told, &*mount);
+            let work = move || forget_all(&device, &told, names.as_ref(), &*mount);
             let runs = std::thread::Builder::new().name(name.into()).spawn(work)?;
             Ok::<_, io::Error>(Thread { tell, runs })
         };
-        let threads = [start("baton-forget")?, start("baton-forget-p")?, start("baton-forget-n")?];
+        let names = start("baton-forget-n", None)?;
+        let threads = [start("baton-forget", Some(names.tell.clone()))?, start("baton-forget-p", None)?, names];
         Ok(Kernel { device, threads: Mutex::new(Some(threads)), expires_names })
     }
 
@@ -98,11 +102,10 @@ impl Kernel {
 
     pub fn forget(&self, what: Forget) {
         let threads = unpoisoned(self.threads.lock());
-        let Some([attrs, pages, names]) = &*threads else { return };
+        let Some([attrs, pages, _names]) = &*threads else { return };
         let to = match what {
             Forget::UsedName(..) if !self.expires_names => return,
-            Forget::Name(..) | Forget::UsedName(..) | Forget::Location(..) => names,
-            Forget::Attr(_) => attrs,
+            Forget::Attr(_) | Forget::Name(..) | Forget::UsedName(..) | Forget::Location(..) => attrs,
             Forget::Pages { .. } => pages,
         };
         // The threads end with the mount, and then there is nothing to forget.
@@ -120,8 +123,14 @@ impl Kernel {
     }
 }
 
-fn forget_all(device: &Device, told: &Receiver<Forget>, mount: &impl Forgetting) {
+/// Sends the notices of one thread. If there is a thread for `names`, this one sends only those about attributes.
+fn forget_all(device: &Device, told: &Receiver<Forget>, names: Option<&Sender<Forget>>, mount: &impl Forgetting) {
     while let Ok(mut what) = told.recv() {
+        if let Some(names) = names.filter(|_| !matches!(what, Forget::Attr(_))) {
+            // That thread ends after this one.
+            let _gone = names.send(what);
+            continue;
+        }
         let did = match &mut what {
             Forget::Name(dir, name) | Forget::Location(dir, name) => {
                 device.tell(&entry_notice(device.root.number(*dir), name, 0))

@@ -140,6 +140,8 @@ impl Kernel {
                 let forget = self.forget_name(*dir, name, held.found(), mount);
                 if matches!(forget, Forget::UsedName(..)) {
                     tell_at = held.times.answered + ANSWER_US;
+                } else if let Some(file) = held.found() {
+                    self.take_before_name(file, mount);
                 }
                 Some(forget)
             }
@@ -162,6 +164,15 @@ impl Kernel {
         self.leaving.insert(object.clone(), leaving);
         self.have_asked_again(&names, mount);
         true
+    }
+
+    /// Drops the copy of a file whose attributes have just come with a name that is to be dropped. The file leaves the
+    /// kernel with its name. A later notice would find no file, and could not tell that from an answer on its way.
+    fn take_before_name(&mut self, file: Ino, mount: &mut Context<'_>) {
+        let whole = Object::Whole(file);
+        if mount.copies.cache.times(&whole).is_some_and(|times| times.sure_until > mount.now) {
+            self.take(&whole, 0, mount);
+        }
     }
 
     /// Returns the notice for a name that stands for this object.

@@ -187,7 +187,7 @@ fn a_name_goes_back_when_its_time_is_over_though_the_kernel_is_busy() {
     assert!(valid.entry > s.now && valid.entry <= s.now + 100_000, "a name's time is short at first");
     let entry = Object::Entry(Ino::ROOT, name("f"));
     s.says(ToMount::Recall(vec![entry.clone()]));
-    assert_eq!(s.forgets(), [Forget::Name(Ino::ROOT, name("f"))]);
+    assert_eq!(s.forgets(), [Forget::Attr(Ino(5)), Forget::Name(Ino::ROOT, name("f"))]);
     s.out.clear();
     s.wait(50_000);
     assert_eq!(s.told(), []);
@@ -355,6 +355,19 @@ fn attributes_that_came_with_a_name_are_waited_for_if_the_kernel_did_not_know_th
         assert_eq!(s.told().contains(&ToNode::Returned(vec![WHOLE])), knew);
         s.wait(130_000);
         assert_eq!(s.told().contains(&ToNode::Returned(vec![WHOLE])), !knew);
+    }
+}
+
+#[test]
+fn a_file_goes_back_with_its_name_only_while_its_attributes_may_be_on_their_way() {
+    for (pause, goes_back) in [(0, true), (150_000, false)] {
+        let mut s = Script::leased(&stat());
+        list(&mut s, of_listed("f"));
+        s.wait(pause);
+        s.says(ToMount::Recall(vec![Object::Entry(Ino::ROOT, name("f"))]));
+        s.forgot(WHOLE, true);
+        assert_eq!(s.told().contains(&ToNode::GaveBack(vec![WHOLE])), goes_back);
+        assert_eq!(s.knows(&stat()), !goes_back);
     }
 }
 
