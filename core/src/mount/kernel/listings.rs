@@ -22,6 +22,8 @@ const KEPT_US: u64 = 100_000;
 const NOTIFIED_US: u64 = 300_000;
 /// The time after the recall of a name in which its directory is left out.
 const CONTESTED_US: u64 = 5_000_000;
+/// A recall of more names is taken for a delegation, whose holder makes its changes without further recalls.
+const CHANGED_NAMES_MAX: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Listings {
@@ -30,9 +32,10 @@ pub(super) struct Listings {
 }
 
 impl Listings {
-    pub(super) fn recalled(&mut self, object: &Object, now: u64) {
-        if let Object::Entry(dir, _) = object {
-            self.contested.insert(*dir, now);
+    pub(super) fn recalled(&mut self, objects: &[Object], now: u64) {
+        let names = objects.iter().filter(|object| matches!(object, Object::Entry(..)));
+        if names.clone().count() <= CHANGED_NAMES_MAX {
+            self.contested.extend(names.map(|name| (name.ino(), now)));
         }
     }
 

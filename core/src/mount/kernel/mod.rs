@@ -95,8 +95,8 @@ impl Kernel {
     pub(super) fn recalled(&mut self, objects: Vec<Object>, mount: &mut Context<'_>) {
         let mut gone = Vec::new();
         mount.copies.count_recalled(objects.len());
+        self.listings.recalled(&objects, mount.now);
         for object in objects {
-            self.listings.recalled(&object, mount.now);
             let comes = self.comes_with_a_reply(&object, mount);
             if !self.leaving.contains_key(&object) {
                 self.take(&object, comes, mount);

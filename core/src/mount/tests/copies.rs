@@ -224,6 +224,13 @@ fn the_kernel_keeps_a_listed_entry_only_under_all_its_copies() {
     assert_eq!(list(&mut s, of_name("f")), 0, "another mount changes names here");
 }
 
+#[test]
+fn the_kernel_keeps_the_listing_of_a_directory_that_was_recalled_as_a_whole() {
+    let mut s = Script::leased(&stat());
+    s.says(ToMount::Recall((0..100).map(|number| Object::Entry(Ino::ROOT, name(&number.to_string()))).collect()));
+    assert!(list(&mut s, of_name("f")) > s.now);
+}
+
 /// Facts that say the same as [`of_name`], as a listing brings them.
 fn of_listed(text: &str) -> Vec<Fact> {
     let entry = Entry { ino: Ino(5), kind: Kind::File, cookie: Cookie(3) };
