@@ -93,7 +93,8 @@ fn calm(world: &mut World) {
     }
     audit(world, at);
     // The auditor asks for a lease for ten seconds after its last question.
-    let has_lease = |world: &World| world.mounts[at].renewals_in_vain() == 0;
+    let audited = world.scene.now;
+    let has_lease = |world: &World| world.mounts[at].leased_at() >= audited;
     world.run_until(world.scene.now + CALM_US, has_lease);
     if world.scene.failure.is_none() && !has_lease(world) {
         return world.scene.fail(format!("mount {at} gets no lease on copies in the calm"));

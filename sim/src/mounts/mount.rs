@@ -230,9 +230,9 @@ impl Mount {
         self.computer.start_audit(scene, &self.shell)
     }
 
-    /// Returns the number of renewals that the mount has sent since its last lease on copies.
-    pub(crate) fn renewals_in_vain(&self) -> u64 {
-        self.shell.renewals_in_vain
+    /// Returns the time at which the last lease on copies came.
+    pub(crate) fn leased_at(&self) -> u64 {
+        self.shell.leased_at
     }
 
     /// Whether every living process has finished its work.

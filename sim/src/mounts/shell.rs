@@ -21,8 +21,8 @@ pub(super) struct Shell {
     stream: Option<u64>,
     /// The time of the last message from the node.
     heard: u64,
-    /// The number of renewals that were sent since the last lease came.
-    pub(super) renewals_in_vain: u64,
+    /// The time at which the last lease on copies came.
+    pub(super) leased_at: u64,
     mistakes: Mistakes,
 }
 
@@ -41,7 +41,7 @@ impl Shell {
             frozen_until: 0,
             stream: None,
             heard: 0,
-            renewals_in_vain: 0,
+            leased_at: 0,
             mistakes: Mistakes::default(),
         }
     }
@@ -129,7 +129,6 @@ impl Shell {
 
     pub(super) fn send(&mut self, scene: &mut Scene, message: ToNode) {
         let Some(stream) = self.stream else { return };
-        self.renewals_in_vain += u64::from(matches!(message, ToNode::Renew { .. }));
         if let ToNode::Commands(commands) = &message {
             for command in commands {
                 if matches!(command.op, Op::DelegateLarge(_)) {
@@ -158,7 +157,7 @@ impl Shell {
         self.heard = scene.now;
         match &message {
             ToMount::Answer { facts, .. } if !facts.is_empty() => scene.count("copies given"),
-            ToMount::Lease { .. } => self.renewals_in_vain = 0,
+            ToMount::Lease { .. } => self.leased_at = scene.now,
             ToMount::Reclaim(_) => scene.count("delegations recalled"),
             ToMount::Recall(_) => scene.count("copies recalled"),
             _ => {}
