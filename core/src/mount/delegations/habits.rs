@@ -10,7 +10,7 @@
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::Op;
 use crate::types::Ino;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 /// The time in which a second change counts.
 const SECOND_CHANGE_US: u64 = 10_000_000;
@@ -73,21 +73,25 @@ impl Habits {
 
     /// Notes a change of this mount.
     pub(super) fn count(&mut self, op: &Op, now: u64) {
-        self.sweep.count(op, now);
-        for dir in directories_of(op) {
-            let Some(habit) = self.of.get_mut(&dir) else { continue };
-            habit.streak += 1;
-            if now < habit.quiet_until && habit.streak >= STREAK << (2 * (habit.recalls - 1)) {
-                habit.quiet_until = now;
-            }
-        }
+        self.count_serving(op, 0, now);
     }
 
     /// Notes a change that this mount has made ahead.
     pub(super) fn count_ahead(&mut self, op: &Op, now: u64) {
-        self.count(op, now);
-        for dir in directories_of(op) {
-            self.of.entry(dir).and_modify(|habit| habit.served += 1);
+        self.count_serving(op, 1, now);
+    }
+
+    fn count_serving(&mut self, op: &Op, served: usize, now: u64) {
+        self.sweep.count(op, now);
+        let mut names = op.names();
+        names.dedup_by_key(|(dir, _)| *dir);
+        for (dir, _) in names {
+            let Some(habit) = self.of.get_mut(&dir) else { continue };
+            habit.streak += 1;
+            habit.served += served;
+            if now < habit.quiet_until && habit.streak >= STREAK << (2 * (habit.recalls - 1)) {
+                habit.quiet_until = now;
+            }
         }
     }
 
@@ -182,10 +186,6 @@ impl Sweep {
             self.emptied.push_front(rmdir.dir);
         }
     }
-}
-
-fn directories_of(op: &Op) -> BTreeSet<Ino> {
-    op.names().into_iter().map(|(dir, _)| dir).collect()
 }
 
 fn takes_a_name_away(op: &Op) -> bool {

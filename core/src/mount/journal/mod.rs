@@ -206,12 +206,16 @@ impl Journal {
     }
 
     pub(super) fn has_changes_of(&self, ino: Ino) -> bool {
-        self.changed.get(&ino).is_some_and(|position| *position > self.applied)
+        self.last_change_of(ino) > self.applied
+    }
+
+    fn last_change_of(&self, ino: Ino) -> u64 {
+        self.changed.get(&ino).copied().unwrap_or(0)
     }
 
     /// Has a call wait until the changes of an object are applied, or all changes. Returns `false` if they are.
     pub(super) fn wait(&mut self, call: CallId, of: Option<Ino>) -> bool {
-        let position = of.map_or(self.last_own, |ino| self.changed.get(&ino).copied().unwrap_or(0));
+        let position = of.map_or(self.last_own, |ino| self.last_change_of(ino));
         if position > self.applied {
             self.flush();
             self.waiting.insert((position, call));
