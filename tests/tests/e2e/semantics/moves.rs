@@ -1,0 +1,117 @@
+//! Programs find and keep their directories and files when another mount moves them.
+
+use super::caches::{get_to_know, two};
+use baton_tests::harness::load::Stops;
+use baton_tests::harness::{Cluster, number_from_env, sh, sized};
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+/// Renames a directory into the place of one that another mount moved out of the same parent. The program has the old
+/// parent locked, so the kernel may not forget the old place in time. Then the program gets ESTALE, and the next try
+/// succeeds (docs/semantics).
+fn moves_on(from: &Path, to: &Path) {
+    let stale = |error: &std::io::Error| error.kind() == ErrorKind::StaleNetworkFileHandle;
+    let mut outcome = fs::rename(from, to);
+    for _ in 1..5 {
+        if outcome.as_ref().is_err_and(stale) {
+            outcome = fs::rename(from, to);
+        }
+    }
+    outcome.unwrap_or_else(|error| panic!("{} to {}: {error}", from.display(), to.display()));
+}
+
+/// Another mount moves a directory whose old place this mount knew. The directory is found where it is now, whatever is
+/// going on in the old place, and a program here moves it on.
+#[test]
+fn a_directory_that_another_mount_moved_is_found_and_moved_on() {
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    let (here, there) = (a.folder("d"), b.path("d"));
+    for dir in ["x", "y", "z"] {
+        fs::create_dir(here.join(dir)).unwrap();
+    }
+    let rounds = number_from_env("BATON_CACHE_MOVES", sized(6, 20));
+    let moves = |kind: &str| {
+        for round in 0..rounds {
+            let [x, y, z] = ["x", "y", "z"].map(|dir| format!("{dir}/{kind}{round}"));
+            fs::create_dir(here.join(&x)).unwrap();
+            fs::write(here.join(&x).join("f"), "inside").unwrap();
+            // The other mount looks at the directory by its name, in a listing with attributes, or at a file in it.
+            match round % 3 {
+                0 => drop(fs::metadata(there.join(&x)).unwrap()),
+                // The listing may not find files that come and go there meanwhile.
+                1 => drop(sh(&there, "ls -l x 2>&1 || true")),
+                _ => drop(fs::read(there.join(&x).join("f")).unwrap()),
+            }
+            fs::rename(here.join(&x), here.join(&y)).unwrap();
+            if round % 2 == 0 {
+                assert!(fs::metadata(there.join(&y)).unwrap().is_dir(), "{kind}");
+                fs::create_dir(there.join(&y).join("sub")).unwrap();
+            } else {
+                fs::rename(there.join(&y), there.join(&z)).unwrap();
+                assert_eq!(fs::read_to_string(there.join(&z).join("f")).unwrap(), "inside");
+            }
+        }
+    };
+    moves("calm");
+    // This rename goes from the old parent to the new one, so the program that looks has both directories locked.
+    fs::create_dir(here.join("x/from")).unwrap();
+    fs::metadata(there.join("x/from")).unwrap();
+    fs::rename(here.join("x/from"), here.join("y/from")).unwrap();
+    fs::create_dir(here.join("x/other")).unwrap();
+    moves_on(&there.join("x/other"), &there.join("y/from"));
+    assert_eq!(fs::read_dir(here.join("y/from")).unwrap().count(), 0);
+    let over = AtomicBool::new(false);
+    let made = thread::scope(|scope| {
+        let makers = [0, 1].map(|who| {
+            let file = there.join(format!("x/file{who}"));
+            let over = &over;
+            scope.spawn(move || {
+                let mut made = 0;
+                while !over.load(Ordering::SeqCst) {
+                    fs::write(&file, "").unwrap();
+                    fs::remove_file(&file).unwrap();
+                    made += 1;
+                }
+                made
+            })
+        });
+        let stops = Stops(&over);
+        moves("busy");
+        drop(stops);
+        makers.into_iter().map(|maker| maker.join().unwrap()).sum::<u64>()
+    });
+    assert!(made > 10, "{made}: it was not busy");
+}
+
+/// A program asks for the path of its working directory or of its open files, and some programs die if the kernel says that these
+/// are gone.
+#[test]
+fn names_in_use_stay_valid_when_another_mount_touches_them() {
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    let dir = a.folder("d");
+    let file = dir.join("f");
+    fs::write(&file, "x").unwrap();
+    let mut program = Command::new("sleep");
+    let mut program = program.arg("600").current_dir(&dir).stdin(File::open(&file).unwrap()).spawn().unwrap();
+    let links = ["cwd", "fd/0"].map(|link| PathBuf::from(format!("/proc/{}/{link}", program.id())));
+    let mut paths = Vec::new();
+    for _ in 0..number_from_env("BATON_CACHE_ROUNDS", sized(2, 3)) {
+        get_to_know(a.dir());
+        get_to_know(&dir);
+        // The folder is not empty, so this fails.
+        fs::remove_dir(b.path("d")).unwrap_err();
+        fs::rename(b.path("d/f"), b.path("d/g")).unwrap();
+        fs::rename(b.path("d/g"), b.path("d/f")).unwrap();
+        paths.extend(links.iter().map(|link| fs::read_link(link).unwrap()));
+    }
+    program.kill().unwrap();
+    program.wait().unwrap();
+    let gone = |path: &&PathBuf| path.to_string_lossy().ends_with(" (deleted)");
+    assert_eq!(paths.iter().find(gone), None, "{paths:?}");
+}
