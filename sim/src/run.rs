@@ -91,14 +91,7 @@ fn calm(world: &mut World) {
         auditor.kill(&mut world.scene);
         auditor.start(&mut world.scene);
     }
-    audit(world, at);
-    // The auditor asks for a lease for ten seconds after its last question.
-    let audited = world.scene.now;
-    let has_lease = |world: &World| world.mounts[at].leased_at() >= audited;
-    world.run_until(world.scene.now + CALM_US, has_lease);
-    if world.scene.failure.is_none() && !has_lease(world) {
-        return world.scene.fail(format!("mount {at} gets no lease on copies in the calm"));
-    }
+    audit_until_leased(world, at);
     let deadline = world.scene.now + world.nodes.time_to_find_damage() + CALM_US;
     loop {
         let step = world.scene.now + 1_000_000;
@@ -114,6 +107,24 @@ fn calm(world: &mut World) {
                 return world.scene.fail(format!("never settles in the calm: {why}"));
             }
             Err(Unsettled::NotYet(_)) => {}
+        }
+    }
+}
+
+/// Has a mount read everything, and checks that it gets a lease on copies. A mount asks for one only for some seconds
+/// after its last question, and its node's disk may hang for longer. So the reading is repeated.
+fn audit_until_leased(world: &mut World, mount: usize) {
+    const WAIT_US: u64 = 10_000_000;
+    let deadline = world.scene.now + CALM_US;
+    while world.scene.failure.is_none() {
+        audit(world, mount);
+        let audited = world.scene.now;
+        let has_lease = |world: &World| world.mounts[mount].leased_at() >= audited;
+        world.run_until(audited + WAIT_US, has_lease);
+        if has_lease(world) {
+            return;
+        } else if world.scene.now >= deadline {
+            world.scene.fail(format!("mount {mount} gets no lease on copies in the calm"));
         }
     }
 }
