@@ -18,7 +18,7 @@
 //! from [`FORMAT_OLDEST`] to [`FORMAT_VERSION`]. Two sides without a common version refuse each other and say why.
 //! Among nodes, one version is *in force* (`baton_core::node`'s `version`); a node that does not speak it is refused in
 //! the same way. If an older build would misunderstand a new message, entry or value, or a new way to apply an entry,
-//! `FORMAT_VERSION` becomes 19, and the new code only runs where the version in force is at least 19. `FORMAT_OLDEST`
+//! `FORMAT_VERSION` is raised, and the new code only runs where the new version is in force. `FORMAT_OLDEST`
 //! stays, so that nodes can be updated one after the other; a later build raises it, when nobody should need the old
 //! rules any more. Until the first release, both may be raised together: there is no cluster yet that must be upgraded
 //! while it runs.
@@ -61,7 +61,7 @@ pub mod v1 {
 
 /// The newest version that this build speaks. This number is raised when an older build could misunderstand a newer
 /// one, on the wire, in a log entry or in the state.
-pub const FORMAT_VERSION: u32 = 19;
+pub const FORMAT_VERSION: u32 = 20;
 
 /// The oldest version that this build speaks, and in which it can still write and apply entries.
 pub const FORMAT_OLDEST: u32 = 13;

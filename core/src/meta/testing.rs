@@ -132,7 +132,7 @@ impl World {
     }
 
     pub(super) fn inode(&self, ino: Ino) -> Inode {
-        Txn::new(&self.store, self.now).inode(ino).unwrap()
+        Txn::new(&self.store, self.now).find_inode(ino).unwrap().unwrap()
     }
 
     pub(super) fn attr(&self, ino: Ino) -> Attr {

@@ -29,6 +29,8 @@ pub struct Txn<'s, S: Store + ?Sized> {
     pub delegations: Option<&'s Delegations>,
     /// Whether a delegation covers the locks of its object in the version in force.
     pub delegates_locks: bool,
+    /// Whether an orphan is gone from the first step that frees it, in the version in force.
+    pub hides_reaped: bool,
 }
 
 impl<'s, S: Store + ?Sized> Txn<'s, S> {
@@ -45,6 +47,7 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
             inline_max: INLINE_WRITE_MAX,
             delegations: None,
             delegates_locks: false,
+            hides_reaped: true,
         }
     }
 
@@ -107,9 +110,9 @@ impl<S: Store + ?Sized> Txn<'_, S> {
         }
     }
 
-    /// Returns the object with this number, or ESTALE if it is gone.
+    /// Returns the object with this number, or ESTALE if it is gone or being freed.
     pub(super) fn inode(&self, ino: Ino) -> Run<Inode> {
-        self.find_inode(ino)?.ok_or(Stop::Errno(Errno::ESTALE))
+        self.find_inode(ino)?.filter(|inode| inode.parent != Ino::NOWHERE).ok_or(Stop::Errno(Errno::ESTALE))
     }
 
     /// Returns the directory with this number.

@@ -124,7 +124,7 @@ pub struct Inode {
     pub content: Version,
     /// The directory that has the object's newest name (for the root, the root itself), and the name's place in the
     /// directory's listing. After an object has lost this name, `place` is [`Cookie::NONE`] until the object gets a new
-    /// name.
+    /// name. An orphan that is being freed is in [`Ino::NOWHERE`].
     pub parent: Ino,
     pub place: Cookie,
     /// For a directory, the next entry's place in the listing.

@@ -13,4 +13,4 @@ pub use version::{
     DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, KNOWS_GUESTS, LIMITS_BYTES, Speaks, Unspoken, Written, all_spoken,
     decode_batch, encode_batch,
 };
-pub(crate) use version::{NAMES_SERVICES, UNNAMED, newest_of};
+pub(crate) use version::{HIDES_REAPED, NAMES_SERVICES, UNNAMED, newest_of};

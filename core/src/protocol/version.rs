@@ -81,6 +81,9 @@ pub const DELEGATES_LOCKS: u32 = 18;
 /// The first version in which a directory of any size can be delegated.
 pub const DELEGATES_LARGE: u32 = 19;
 
+/// The first version in which an orphan is gone for programs as soon as the first of its extents are freed.
+pub(crate) const HIDES_REAPED: u32 = 20;
+
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.
 pub(crate) const UNNAMED: u32 = 9;

@@ -59,6 +59,8 @@ id!(
 
 impl Ino {
     pub const ROOT: Ino = Ino(1);
+    /// The parent of an orphan that is being freed. No object has this number.
+    pub const NOWHERE: Ino = Ino(u64::MAX);
 }
 
 impl SessionId {

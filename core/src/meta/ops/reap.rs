@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// Frees an orphan that no session has open. This is the cluster's own command; only root may send it. An orphan with
 /// very many extents or attributes takes several steps: the answer is `Unfinished` while there is more to do, `Done`
 /// when the orphan is gone, and ENOENT if there is no such orphan.
+///
+/// For programs, the orphan is gone with the first step. A mount that has lost its session may still have it open, and
+/// would otherwise read zeros in place of the freed bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reap {
     pub ino: Ino,
@@ -19,9 +22,11 @@ impl Step for Reap {
         if txn.get(&Key::Orphan(self.ino))?.is_none() {
             return Err(Errno::ENOENT.into());
         }
-        let mut inode = txn.inode(self.ino)?;
+        let mut inode = txn.find_inode(self.ino)?.ok_or(Errno::ESTALE)?;
+        if txn.hides_reaped {
+            inode.parent = Ino::NOWHERE;
+        }
         if inode.kind == Kind::File && inode.covers == 0 {
-            // This leaves the length as it was, for programs that still know the file's number.
             content::cut(txn, self.ino, &mut inode, 0, content::FAR)?;
         }
         if inode.covers > 0 {
@@ -57,7 +62,7 @@ pub struct Settle {
 impl Step for Settle {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<Answer> {
         access::must_be_root(cred)?;
-        let inode = txn.inode(self.ino)?;
+        let inode = txn.find_inode(self.ino)?.ok_or(Errno::ESTALE)?;
         if inode.covers == 0 { Ok(Answer::Done) } else { content::settle(txn, self.ino, inode) }
     }
 }
@@ -65,11 +70,11 @@ impl Step for Settle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::ops::Unlink;
-    use crate::meta::testing::{World, name};
+    use crate::meta::ops::{ReadLayout, Unlink};
+    use crate::meta::testing::{World, fails, name};
 
-    #[test]
-    fn a_file_of_many_extents_and_attributes_goes_in_steps() {
+    /// Returns a world with an orphan of 25 extents and as many attributes, of which a step frees ten.
+    fn large_orphan() -> (World, Ino) {
         let mut world = World::new();
         world.extents_at_once = 10;
         let ino = world.file("f");
@@ -78,12 +83,37 @@ mod tests {
             world.set_xattr(ino, &format!("user.{i}"));
         }
         world.run(&Cred::ROOT, Unlink { dir: Ino::ROOT, name: name("f") }).unwrap();
-        let mut left = Vec::new();
+        (world, ino)
+    }
+
+    #[test]
+    fn a_file_of_many_extents_and_attributes_goes_in_steps() {
+        let ((mut world, ino), mut left) = (large_orphan(), Vec::new());
         while world.run(&Cred::ROOT, Reap { ino }) == Ok(Answer::Unfinished) {
-            left.push((world.attr(ino).allocated, world.inode(ino).xattr_names > 0));
-            assert_eq!(world.attr(ino).size, 24 * 8 + 3, "nobody has cut it off");
+            left.push((world.inode(ino).allocated, world.inode(ino).xattr_names > 0));
         }
         assert_eq!(left, [(45, true), (15, true), (0, true), (0, true), (0, true)]);
         assert_eq!(world.store.0.len(), 2, "the volume and the root");
+    }
+
+    /// Seed 13567 of format 19: a program of a fenced mount read zeros between two steps.
+    #[test]
+    fn a_file_that_is_being_freed_cannot_be_read() {
+        let (mut world, ino) = large_orphan();
+        let read = ReadLayout { ino, offset: 0, len: 3 };
+        assert!(world.ask(&Cred::ROOT, read.clone()).is_ok());
+        while world.run(&Cred::ROOT, Reap { ino }) == Ok(Answer::Unfinished) {
+            assert_eq!(world.ask(&Cred::ROOT, read.clone()), fails(Errno::ESTALE));
+        }
+    }
+
+    #[test]
+    fn an_older_version_leaves_no_mark_in_the_state() {
+        let (mut world, ino) = large_orphan();
+        world.change(|txn| {
+            txn.hides_reaped = false;
+            Reap { ino }.run(txn, &Cred::ROOT)
+        });
+        assert_eq!(world.inode(ino).parent, Ino::ROOT);
     }
 }
