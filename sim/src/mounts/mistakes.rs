@@ -158,15 +158,14 @@ pub(super) fn really_kept(scene: &mut Scene, act: &Act, now: u64, valid: Valid) 
     if is_kept && (is_listing || makes) {
         scene.count(if makes { "new object that a kernel keeps" } else { "listing that a kernel keeps" });
     }
-    let longer_name = Valid { entry: valid.entry + 1_000_000, ..valid };
     let longer_attributes = Valid { attr: valid.attr + 1_000_000, ..valid };
     match (scene.plan.planted, is_kept) {
-        (Some(Planted::ListedNamesKept), true) if is_listing => longer_name,
+        (Some(Planted::ListedNamesKept), true) if is_listing => Valid { entry: valid.entry + 1_000_000, ..valid },
         (Some(Planted::ListedAttributesKept), true) if is_listing => longer_attributes,
         (Some(Planted::ListingUncovered), false) if is_listing => {
             Valid { entry: now + 100_000, attr: now + 100_000, ..valid }
         }
-        (Some(Planted::MadeNamesKept), true) if makes => longer_name,
+        (Some(Planted::MadeNameUncovered), false) if makes => Valid { entry: now + 100_000, ..valid },
         (Some(Planted::MadeAttributesKept), true) if makes => longer_attributes,
         _ => valid,
     }
