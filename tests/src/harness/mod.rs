@@ -99,6 +99,14 @@ pub fn skip(why: &str) {
     eprintln!("SKIPPED: {why}");
 }
 
+/// Returns the folder of PostgreSQL's own programs: Debian keeps the server's out of `PATH`.
+pub fn postgresql() -> Option<PathBuf> {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let of_debian =
+        versions.map(|version| version.path().join("bin")).find(|programs| programs.join("initdb").is_file());
+    of_debian.or_else(|| program("initdb")?.parent().map(Path::to_owned))
+}
+
 /// Returns the path of a program, or `None` with the reason printed.
 pub fn program(name: &str) -> Option<PathBuf> {
     let found = std::env::var_os("PATH").and_then(|path| {

@@ -41,6 +41,9 @@ struct Arguments {
     /// Time ls, grep, find, git status and dd on files that the other mount has made: N, 30 N and 5 N of them.
     #[arg(long, conflicts_with_all = ["json", "verbose", "programs"])]
     reading: bool,
+    /// Time PostgreSQL: a new database, and N commits of one client. As root, the server runs as another user.
+    #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "with_memfs"])]
+    postgresql: bool,
     /// Show the median and the 99th percentile of one operation's time as well.
     #[arg(long)]
     verbose: bool,
@@ -103,8 +106,12 @@ fn run(arguments: Arguments) -> io::Result<bool> {
         return Err(io::Error::other("nothing to measure: give NAME=DIR, --with-local DIR or --with-memfs"));
     }
     let sizes = Sizes { n: arguments.n.max(4), bytes: arguments.size_mib.max(1) << 20 };
-    if arguments.programs || arguments.reading {
-        let script = if arguments.reading { programs::READING } else { programs::WRITING };
+    let scripts = [
+        (arguments.programs, programs::WRITING),
+        (arguments.reading, programs::READING),
+        (arguments.postgresql, programs::POSTGRESQL),
+    ];
+    if let Some((_, script)) = scripts.into_iter().find(|(is_chosen, _)| *is_chosen) {
         return time_programs(&sets, script, sizes, arguments.rounds).map(|()| true);
     }
     let mut columns: Vec<Column> = sets.iter().map(|set| Column::new(&set.name)).collect();

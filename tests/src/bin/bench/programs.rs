@@ -40,6 +40,26 @@ pub(crate) const READING: Script = &[
     ("dd, reading", "dd if=$OTHER/large bs=1M status=none"),
 ];
 
+/// One client commits to PostgreSQL. The time of a `serving` line includes the server's start and end.
+pub(crate) const POSTGRESQL: Script = &[
+    ("initdb", "mkdir db; chown $PGUID db; as_server initdb -D db -A trust -U bench --no-locale"),
+    ("pgbench -i", "serving pgbench -i -q 2>&1"),
+    ("pgbench, N commits", "serving pgbench -n -t $N"),
+];
+
+/// The variables and functions of [`POSTGRESQL`]. The server refuses to run as root, and Debian keeps it out of `PATH`.
+const SERVER: &str = r#"
+    for programs in /usr/lib/postgresql/*/bin; do PATH=$programs:$PATH; done
+    export PGUID=$(id -u) PGHOST=@bench.$$ PGUSER=bench PGDATABASE=postgres
+    if [ $PGUID = 0 ]; then PGUID=65534 SU="setpriv --reuid=65534 --regid=65534 --clear-groups"; fi
+    as_server() { $SU "$@"; }
+    serving() {
+        trap 'as_server pg_ctl -D db -t 600 stop' EXIT
+        as_server pg_ctl -D db -t 600 -l /dev/null -o "-k $PGHOST -c listen_addresses=" start
+        "$@"
+    }
+"#;
+
 /// Makes the repository of 5 N short files, a hundred in each directory.
 const SHORT_FILES: &str = "git init -q short; cd short
     for d in $(seq $(((N + 19) / 20))); do mkdir $d; seq 100 | split -l 1 - $d/; done; git add .; git commit -qm first";
@@ -62,9 +82,9 @@ impl Programs {
         let input = programs.input.path();
         fs::write(input.join(".gitconfig"), "[user]\nname = bench\nemail = bench@localhost\n[gc]\nauto = 0\n")?;
         if script == READING {
-            programs.run(SHORT_FILES, input, input)?
-        } else {
-            programs.make_tree(input)?
+            programs.run(SHORT_FILES, input, input)?;
+        } else if script == WRITING {
+            programs.make_tree(input)?;
         }
         Ok(programs)
     }
@@ -88,8 +108,9 @@ impl Programs {
             [("INPUT", self.input.path()), ("HOME", self.input.path()), ("OTHER", &std::path::absolute(other)?)];
         let large = format!("if=/dev/zero bs=1M count={} conv=fsync status=none", self.sizes.bytes >> 20);
         let sizes = [("N", self.sizes.n.to_string()), ("LARGE", large)];
+        let definitions = if self.script == POSTGRESQL { SERVER } else { "" };
         let status = Command::new("sh")
-            .args(["-ec", line])
+            .args(["-ec", &format!("{definitions}{line}")])
             .current_dir(dir)
             .envs(paths)
             .envs(sizes)

@@ -1,5 +1,8 @@
 //! The benchmark runs to its end, tells the truth about a local file system and cleans up. Its results are not tested.
 
+use baton_tests::harness::postgresql;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
 fn bench(arguments: &[&str]) -> Output {
@@ -51,4 +54,15 @@ fn whole_programs_are_timed() {
         let output = bench(&[mode, "--with-local", dir.path().to_str().unwrap()]);
         assert!(String::from_utf8_lossy(&output.stdout).contains(row), "{output:?}");
     }
+}
+
+#[test]
+fn postgresql_is_timed() {
+    if postgresql().is_none() {
+        return;
+    }
+    let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o755)).tempdir().unwrap();
+    let output = bench(&["--postgresql", "--with-local", dir.path().to_str().unwrap()]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("pgbench, N commits"), "{output:?}");
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
 }

@@ -4,7 +4,9 @@
 //! Trees have dozens or hundreds of files, and the programs that test file systems (stress-ng, fio) and PostgreSQL work for seconds;
 //! `BATON_PROGRAMS=20` has all of them do twenty times as much.
 
-use baton_tests::harness::{Shaken, folder, is_root, number_from_env, program, sh_within, sized, skip, try_sh};
+use baton_tests::harness::{
+    Shaken, folder, is_root, number_from_env, postgresql, program, sh_within, sized, skip, try_sh,
+};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -312,14 +314,6 @@ update accounts set balance = balance + :amount where n = :n;
 insert into moves values (:n, :amount);
 commit;
 ";
-
-/// Returns the folder of PostgreSQL's own programs: Debian keeps the server's out of `PATH`.
-pub(super) fn postgresql() -> Option<PathBuf> {
-    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let of_debian =
-        versions.map(|version| version.path().join("bin")).find(|programs| programs.join("initdb").is_file());
-    of_debian.or_else(|| program("initdb")?.parent().map(Path::to_owned))
-}
 
 /// Eight packages that lie beside the one that needs them, so that no registry is asked.
 #[test]

@@ -1,9 +1,9 @@
 //! Databases and git commit on a mount that works ahead, and the mount is killed. They recover on the next mount as
 //! after a power cut: whole, and with every commit that they had reported. `BATON_RECOVERIES=20` kills more mounts.
 
-use super::programs::{NO_TEMPLATES, postgresql};
+use super::programs::NO_TEMPLATES;
 use baton_tests::harness::{
-    Cluster, Dice, Mount, Process, eventually, folder, is_root, number_from_env, program, sh_within,
+    Cluster, Dice, Mount, Process, eventually, folder, is_root, number_from_env, postgresql, program, sh_within,
 };
 use std::process::Command;
 use std::time::Duration;
