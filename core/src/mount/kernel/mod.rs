@@ -99,6 +99,7 @@ impl Kernel {
         for object in objects {
             let comes = self.comes_with_a_reply(&object, mount);
             if !self.leaving.contains_key(&object) {
+                self.take_file_of(&object, mount);
                 self.take(&object, comes, mount);
             }
             match self.leaving.get_mut(&object) {
@@ -140,8 +141,6 @@ impl Kernel {
                 let forget = self.forget_name(*dir, name, held.found(), mount);
                 if matches!(forget, Forget::UsedName(..)) {
                     tell_at = held.times.answered + ANSWER_US;
-                } else if let Some(file) = held.found() {
-                    self.take_before_name(file, mount);
                 }
                 Some(forget)
             }
@@ -166,11 +165,13 @@ impl Kernel {
         true
     }
 
-    /// Drops the copy of a file whose attributes have just come with a name that is to be dropped. The file leaves the
-    /// kernel with its name. A later notice would find no file, and could not tell that from an answer on its way.
-    fn take_before_name(&mut self, file: Ino, mount: &mut Context<'_>) {
+    /// Drops the copy of a file whose attributes have just come with a name that is recalled. The file leaves the kernel
+    /// with its name. A later notice would find no file, and the mount could not tell that from an answer on its way.
+    fn take_file_of(&mut self, recalled: &Object, mount: &mut Context<'_>) {
+        let (Object::Entry(dir, name), Some(file)) = (recalled, mount.copies.cache.found_by(recalled)) else { return };
         let whole = Object::Whole(file);
-        if mount.copies.cache.times(&whole).is_some_and(|times| times.sure_until > mount.now) {
+        let is_fresh = mount.copies.cache.times(&whole).is_some_and(|times| times.sure_until > mount.now);
+        if is_fresh && matches!(self.forget_name(*dir, name, Some(file), mount), Forget::Name(..)) {
             self.take(&whole, 0, mount);
         }
     }
