@@ -89,8 +89,8 @@ pub enum Planted {
     NameOvertakesBytes,
     /// The locks that a mount has granted by itself never reach the log.
     LocksStayAtMount,
-    /// A kernel keeps the name of a new object though the mount has no copy of it.
-    MadeNameUncovered,
+    /// A kernel keeps the name that was made last, though it is told to forget it.
+    MadeNameKept,
     /// A kernel keeps the attributes of an object that was made ahead for a second longer than it may.
     MadeAttributesKept,
 }
@@ -143,7 +143,7 @@ impl Planted {
         Planted::NumbersUsedTwice,
         Planted::NameOvertakesBytes,
         Planted::LocksStayAtMount,
-        Planted::MadeNameUncovered,
+        Planted::MadeNameKept,
         Planted::MadeAttributesKept,
     ];
 
@@ -191,7 +191,7 @@ impl Planted {
             Planted::NumbersUsedTwice => "numbers-used-twice",
             Planted::NameOvertakesBytes => "name-overtakes-bytes",
             Planted::LocksStayAtMount => "locks-stay-at-mount",
-            Planted::MadeNameUncovered => "made-name-uncovered",
+            Planted::MadeNameKept => "made-name-kept",
             Planted::MadeAttributesKept => "made-attributes-kept",
         }
     }

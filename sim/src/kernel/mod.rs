@@ -40,6 +40,8 @@ pub(crate) struct Kernel {
     forgotten: BTreeMap<Ino, u64>,
     /// The objects that the kernel knows. It cannot be told to forget others.
     known: BTreeSet<Ino>,
+    /// The name of the object that was made last, until the kernel looks it up.
+    made: Option<(Ino, Name)>,
     pub(crate) pages: Pages,
 }
 
@@ -134,6 +136,7 @@ impl Kernel {
                 self.names.remove(&(*dir, name_of(*name)));
                 // The kernel takes these attributes even if it was told to forget them meanwhile.
                 self.keep((*dir, name_of(*name)), attr, valid);
+                self.made = Some((*dir, name_of(*name)));
             }
             (Act::Rename { dir, name, new_dir, new_name, how }, Ok(_)) => {
                 let (old, new) = ((*dir, name_of(*name)), (*new_dir, name_of(*new_name)));
@@ -155,6 +158,7 @@ impl Kernel {
 
     /// Keeps a name and the attributes of its object, as far as the mount allows.
     fn keep(&mut self, name: (Ino, Name), attr: &Attr, valid: Valid) {
+        self.made.take_if(|made| *made == name);
         if valid.entry > 0 {
             self.names.insert(name, (Some(attr.clone()), valid.entry + TICK_US));
         }
@@ -180,6 +184,11 @@ impl Kernel {
             Some(bytes) => PageReply::Done(Ok(Done::Data(vec![bytes]))),
             None => PageReply::Ask(self.pages.fill(read), Some(PageRead { fills: true, ..read })),
         }
+    }
+
+    /// Whether a notice is about the name that was made last.
+    pub(crate) fn has_just_made(&self, what: &Forget) -> bool {
+        matches!(what, Forget::Name(dir, name) | Forget::UsedName(dir, name) if self.made == Some((*dir, name.clone())))
     }
 
     pub(crate) fn forget_attr(&mut self, ino: Ino) {

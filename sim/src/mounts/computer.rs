@@ -36,6 +36,8 @@ pub(super) struct Computer {
     has_lost: bool,
     /// The calls of `fsync`, each with its session and the number of changes that it covers.
     syncs: BTreeMap<CallId, (SessionId, usize)>,
+    /// The process that removes a name which another mount has just made.
+    remover: Option<usize>,
 }
 
 impl Computer {
@@ -51,6 +53,7 @@ impl Computer {
             fenced: 0,
             has_lost: false,
             syncs: BTreeMap::new(),
+            remover: None,
         }
     }
 
@@ -129,7 +132,8 @@ impl Computer {
         let asks = |act: &Act, ino: Ino| matches!(act, Act::Stat { ino: i } | Act::Mode { ino: i } if *i == ino);
         let in_use = matches!(&what, Forget::Attr(ino) if self.acts_under_way().any(|act| asks(act, *ino)));
         let evict = scene.rng.one_in(8);
-        let keeps = scene.plan.planted == Some(Planted::KernelKeeps);
+        let keeps = scene.plan.planted == Some(Planted::KernelKeeps)
+            || scene.plan.planted == Some(Planted::MadeNameKept) && self.kernel.has_just_made(&what);
         let knew = keeps || self.kernel.forget(&what, in_use, evict);
         Some(Input::Forgot { what, knew })
     }
@@ -179,7 +183,14 @@ impl Computer {
         let (act, held) = if scene.calm {
             process.last_act()?
         } else if let Some((_, look)) = scene.evidence.news.take_if(|(of, _)| *of != self.mount) {
-            (look, None)
+            // Sometimes the program removes a new name. Another mount then looks for it, which may be its maker.
+            match look {
+                Act::Lookup { dir, name } if scene.rng.one_in(4) => {
+                    self.remover = Some(at);
+                    (Act::Unlink { dir, name }, None)
+                }
+                look => (look, None),
+            }
         } else if scene.plan.ahead && !scene.rng.one_in(scene.plan.roams) {
             process.next_act_at_home(&mut scene.rng, self.mount)
         } else {
@@ -385,6 +396,9 @@ impl Computer {
                 scene.evidence.first_home = Some(*ino)
             }
             _ => {}
+        }
+        if self.remover.take_if(|remover| *remover == at).is_some() {
+            scene.evidence.news = look_at(act).map(|look| (self.mount, look));
         }
         scene.evidence.history.end(entry, scene.now, saw);
         let pause = scene.plan.think_us;

@@ -165,7 +165,6 @@ pub(super) fn really_kept(scene: &mut Scene, act: &Act, now: u64, valid: Valid) 
         (Some(Planted::ListingUncovered), false) if is_listing => {
             Valid { entry: now + 100_000, attr: now + 100_000, ..valid }
         }
-        (Some(Planted::MadeNameUncovered), false) if makes => Valid { entry: now + 100_000, ..valid },
         (Some(Planted::MadeAttributesKept), true) if makes => longer_attributes,
         _ => valid,
     }
