@@ -185,7 +185,7 @@ impl Computer {
         } else if let Some((_, look)) = scene.evidence.news.take_if(|(of, _)| *of != self.mount) {
             // Sometimes the program removes a new name. Another mount then looks for it, which may be its maker.
             match look {
-                Act::Lookup { dir, name } if scene.rng.one_in(4) => {
+                Act::Lookup { dir, name: name @ 0..LOG } if scene.rng.one_in(4) => {
                     self.remover = Some(at);
                     (Act::Unlink { dir, name }, None)
                 }
