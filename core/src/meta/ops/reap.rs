@@ -91,6 +91,7 @@ mod tests {
         let ((mut world, ino), mut left) = (large_orphan(), Vec::new());
         while world.run(&Cred::ROOT, Reap { ino }) == Ok(Answer::Unfinished) {
             left.push((world.inode(ino).allocated, world.inode(ino).xattr_names > 0));
+            assert_eq!(world.inode(ino).size, 24 * 8 + 3, "nobody has cut it off");
         }
         assert_eq!(left, [(45, true), (15, true), (0, true), (0, true), (0, true)]);
         assert_eq!(world.store.0.len(), 2, "the volume and the root");

@@ -140,7 +140,7 @@ fn the_kernel_keeps_what_a_holder_has_made_until_another_mount_changes_it() {
         let is_wanted = |line: &&str| line.starts_with("baton_mount_call_seconds_count") && line.contains("Lookup");
         metrics.lines().find(is_wanted).unwrap().rsplit(' ').next().unwrap().parse::<u64>().unwrap()
     };
-    let dir = a.folder("d");
+    a.folder("d");
     let mut names = (0..).map(|number| format!("d/{number}"));
     // On a busy machine a lease may run out, and then the kernel keeps nothing.
     eventually_ok(PATIENCE, || {
@@ -151,15 +151,15 @@ fn the_kernel_keeps_what_a_holder_has_made_until_another_mount_changes_it() {
         }
         // The kernel looks each name up once, before it makes the file.
         let asked = lookups() - before;
-        if asked < ROUNDS * 3 / 2 { Ok(()) } else { Err(format!("{asked} lookups in {}", dir.display())) }
+        if asked < ROUNDS * 3 / 2 { Ok(()) } else { Err(format!("{asked} lookups")) }
     });
-    for name in names.take(10).map(|name| a.folder(&name).join("file")) {
-        let there = b.dir().join(name.strip_prefix(a.dir()).unwrap());
-        File::create_new(&name).unwrap();
+    for dir in names.take(10) {
+        let (here, there) = (a.folder(&dir).join("file"), b.path(&dir).join("file"));
+        File::create_new(&here).unwrap();
         fs::write(&there, "four").unwrap();
-        assert_eq!(fs::metadata(&name).unwrap().len(), 4);
+        assert_eq!(fs::metadata(&here).unwrap().len(), 4);
         fs::remove_file(there).unwrap();
-        assert!(!name.exists());
+        assert!(!here.exists());
     }
 }
 
