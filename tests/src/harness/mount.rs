@@ -140,6 +140,13 @@ impl Mount {
         metrics(&self.process.said())
     }
 
+    /// Returns the number of calls of one kind so far. The kernel must have made one.
+    pub fn calls(&self, kind: &str) -> u64 {
+        let (page, label) = (self.metrics(), format!("call=\"{kind}\""));
+        let line = page.lines().find(|line| line.contains("call_seconds_count") && line.contains(&label));
+        line.unwrap_or_else(|| panic!("no {kind} in {page}")).rsplit(' ').next().unwrap().parse().unwrap()
+    }
+
     /// Kills the mount with SIGKILL. The mount point is free again when this returns.
     pub fn kill(mut self) {
         self.process.kill();

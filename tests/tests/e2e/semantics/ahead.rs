@@ -135,22 +135,17 @@ fn the_kernel_keeps_what_a_holder_has_made_until_another_mount_changes_it() {
     const ROUNDS: u64 = 100;
     let cluster = Cluster::start();
     let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
-    let lookups = || {
-        let metrics = a.metrics();
-        let is_wanted = |line: &&str| line.starts_with("baton_mount_call_seconds_count") && line.contains("Lookup");
-        metrics.lines().find(is_wanted).unwrap().rsplit(' ').next().unwrap().parse::<u64>().unwrap()
-    };
     a.folder("d");
     let mut names = (0..).map(|number| format!("d/{number}"));
     // On a busy machine a lease may run out, and then the kernel keeps nothing.
     eventually_ok(PATIENCE, || {
-        let before = lookups();
+        let before = a.calls("Lookup");
         for name in names.by_ref().take(ROUNDS as usize) {
             File::create_new(a.path(&name)).unwrap();
             fs::metadata(a.path(&name)).unwrap();
         }
         // The kernel looks each name up once, before it makes the file.
-        let asked = lookups() - before;
+        let asked = a.calls("Lookup") - before;
         if asked < ROUNDS * 3 / 2 { Ok(()) } else { Err(format!("{asked} lookups")) }
     });
     for dir in names.take(10) {

@@ -200,11 +200,7 @@ fn a_long_file_stays_in_its_writers_kernel_when_another_mount_reads_it() {
     let cluster = Cluster::start();
     let a = ahead::mount(&cluster.addresses(), "fsync");
     let (b, bytes) = (cluster.mount(), random(1, 4 << 20));
-    let reads = || {
-        let page = a.metrics();
-        let count = page.lines().find(|line| line.contains("call_seconds_count") && line.contains("call=\"Read\""));
-        count.map(|line| line.rsplit(' ').next().unwrap().to_owned()).expect("the kernel has read")
-    };
+    let reads = || a.calls("Read");
     // The first file is made before the mount has a lease, and on a busy machine a lease may run out.
     let mut tries = 0;
     eventually_ok(Duration::from_secs(60), || {
