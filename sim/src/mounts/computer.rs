@@ -128,8 +128,11 @@ impl Computer {
             scene.after(500, Event::Forget(self.mount, shell.incarnation(), what));
             return None;
         }
-        // A request for attributes keeps its object in the kernel, also within a read. Other objects may have been evicted.
-        let asks = |act: &Act, ino: Ino| matches!(act, Act::Stat { ino: i } | Act::Mode { ino: i } | Act::Read { ino: i, .. } if *i == ino);
+        // A request for attributes keeps its object in the kernel, also within a read. Others may be evicted.
+        let asks = |act: &Act, object: Ino| match *act {
+            Act::Stat { ino } | Act::Mode { ino } | Act::Read { ino, .. } => ino == object,
+            _ => false,
+        };
         let in_use = matches!(&what, Forget::Attr(ino) if self.acts_under_way().any(|act| asks(act, *ino)));
         let evict = scene.rng.one_in(8);
         let keeps = scene.plan.planted == Some(Planted::KernelKeeps)
