@@ -16,6 +16,8 @@ pub struct Cluster {
     plain: Option<(PathBuf, PathBuf)>,
     /// Further words on every node's command line.
     options: Vec<String>,
+    /// Whether the nodes fill their logs with zeros in advance, as they do outside of tests.
+    prefills: bool,
 }
 
 struct Node {
@@ -47,6 +49,14 @@ impl Cluster {
     pub fn start() -> Cluster {
         let folder = guardian::folder("cluster");
         Cluster::start_in(&(1..=3).map(|id| folder.join(format!("node-{id}"))).collect::<Vec<_>>())
+    }
+
+    /// Starts three nodes that save nothing for the sake of a test.
+    pub fn start_for_measuring() -> Cluster {
+        let mut cluster = Cluster::plan(&[(); 3].map(|()| guardian::folder("node")));
+        cluster.prefills = true;
+        cluster.start_all();
+        cluster
     }
 
     /// Starts a node for each data folder.
@@ -83,7 +93,7 @@ impl Cluster {
             clock: None,
             options: Vec::new(),
         });
-        Cluster { nodes: nodes.collect(), plain: None, options: Vec::new() }
+        Cluster { nodes: nodes.collect(), plain: None, options: Vec::new(), prefills: sized(false, true) }
     }
 
     /// Gives one node further words on its command line, from its next start on.
@@ -370,7 +380,7 @@ impl Cluster {
         }
         command.arg("--data").arg(&node.data).env("BATON_LOG", "info");
         // Hundreds of nodes would write 32 MiB of zeros each. On a small disk, that room is a part of the test.
-        if sized(!SmallDisk::has(&node.data), false) {
+        if !self.prefills && !SmallDisk::has(&node.data) {
             command.env("BATON_PREFILL", "0");
         }
         if let Some(clock) = &node.clock {

@@ -12,7 +12,12 @@ pub struct Delay {
 impl Delay {
     /// Opens the way, which stays for as long as the test's process lives.
     pub fn to(target: &str, each_way: Duration) -> Delay {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        Delay::at("127.0.0.1", target, each_way)
+    }
+
+    /// Opens the way at another address of this machine.
+    pub fn at(host: &str, target: &str, each_way: Duration) -> Delay {
+        let listener = TcpListener::bind((host, 0)).expect("a free port");
         let address = listener.local_addr().expect("its address");
         let target = target.to_owned();
         thread::spawn(move || {

@@ -148,7 +148,7 @@ fn under_test() -> PathBuf {
 /// Returns the path of a program of the same build. Test programs lie in `deps`, and the others beside that folder.
 pub(crate) fn beside_the_test(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a test knows where it is");
-    let folder = test.parent().and_then(|deps| deps.parent()).expect("a test program lies in target/PROFILE/deps");
+    let folder = test.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).expect("a folder of the build");
     let program = folder.join(name);
     assert!(program.is_file(), "{} is missing: build it with cargo build -p baton-tests --bins", program.display());
     program

@@ -147,6 +147,13 @@ impl Mount {
         line.unwrap_or_else(|| panic!("no {kind} in {page}")).rsplit(' ').next().unwrap().parse().unwrap()
     }
 
+    /// Returns the number of messages of one kind that the mount has sent so far.
+    pub fn sent(&self, kind: &str) -> u64 {
+        const SENT: &str = "baton_mount_messages_sent_total";
+        let page = self.metrics();
+        sum_without(&page, SENT, &[]) - sum_without(&page, SENT, &[kind])
+    }
+
     /// Kills the mount with SIGKILL. The mount point is free again when this returns.
     pub fn kill(mut self) {
         self.process.kill();

@@ -17,6 +17,9 @@ pub struct Net {
 }
 
 impl Net {
+    /// The address of a thread that has [entered](Self::enter) the network.
+    pub const HUB: &str = "10.77.0.254";
+
     /// Makes a network with this many places, or returns `None` with the reason printed if no namespaces can be made.
     pub fn start(places: usize) -> Option<Net> {
         if !is_root() {
@@ -30,7 +33,7 @@ impl Net {
         run(&hub, "ip link set lo up");
         run(&hub, "ip link add br0 type bridge");
         run(&hub, "ip link set br0 up");
-        run(&hub, "ip addr add 10.77.0.254/24 dev br0");
+        run(&hub, &format!("ip addr add {}/24 dev br0", Net::HUB));
         let mut net = Net { hub, places: Vec::new() };
         for at in 0..places {
             let place = namespace("place");
