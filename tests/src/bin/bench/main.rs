@@ -8,16 +8,21 @@
 //! speed: lines lost and lines out of place when two mounts append to one file, and reads that were stale right after a
 //! write on the other mount. If one of them is not 0, the program fails.
 
+mod baton;
 mod memfs;
+mod processors;
 mod programs;
 mod report;
 mod workloads;
 
+use baton::{Baton, Distance};
 use clap::Parser;
+use processors::await_quiet;
 use report::Column;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use workloads::{Place, Sizes, WORKLOADS};
 
@@ -32,6 +37,9 @@ struct Arguments {
     size_mib: usize,
     #[arg(long, default_value_t = 3)]
     rounds: usize,
+    /// Before each turn, wait this long at most until the machine is quiet.
+    #[arg(long, value_name = "SECONDS", default_value_t = 10)]
+    settle: u64,
     /// Print JSON instead of a table.
     #[arg(long)]
     json: bool,
@@ -47,6 +55,12 @@ struct Arguments {
     /// Show the median and the 99th percentile of one operation's time as well.
     #[arg(long)]
     verbose: bool,
+    /// Start three nodes and two mounts of this build, with these options of `baton mount -o`. May be repeated.
+    #[arg(long, value_name = "OPTIONS", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    with_baton: Vec<String>,
+    /// Put these mounts at a distance from all their nodes. Needs root.
+    #[arg(long, value_name = "MILLISECONDS", requires = "with_baton")]
+    round_trip: Option<u64>,
     /// Start an in-memory FUSE file system and measure it too: the most that FUSE allows.
     #[arg(long)]
     with_memfs: bool,
@@ -59,11 +73,26 @@ struct Arguments {
 }
 
 /// A named file system: one directory of it, or one on each of two mounts.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 struct Set {
     name: String,
     dir: PathBuf,
     other: Option<PathBuf>,
+    /// The cluster, if this program has started it.
+    baton: Option<Arc<Baton>>,
+}
+
+impl Set {
+    fn single(name: &str, dir: &Path) -> Set {
+        Set { name: name.into(), dir: dir.into(), other: None, baton: None }
+    }
+
+    fn of_baton(options: &str, distance: Option<&Distance>) -> Set {
+        let baton = Baton::start(options, distance);
+        let [dir, other] = baton.dirs().map(PathBuf::from);
+        let name = if options.is_empty() { "baton" } else { options }.into();
+        Set { name, dir, other: Some(other), baton: Some(Arc::new(baton)) }
+    }
 }
 
 fn parse_set(text: &str) -> Result<Set, String> {
@@ -75,7 +104,7 @@ fn parse_set(text: &str) -> Result<Set, String> {
     if name.is_empty() || dir.is_empty() {
         return Err("neither the name nor the directory may be empty".into());
     }
-    Ok(Set { name: name.into(), dir: dir.into(), other })
+    Ok(Set { other, ..Set::single(name, dir.as_ref()) })
 }
 
 fn main() -> ExitCode {
@@ -94,54 +123,66 @@ fn main() -> ExitCode {
 
 /// Runs all rounds. Returns whether every file system told the truth.
 fn run(arguments: Arguments) -> io::Result<bool> {
-    let mut sets = arguments.sets.clone();
-    if let Some(dir) = &arguments.with_local {
-        sets.push(Set { name: "local".into(), dir: dir.clone(), other: None });
-    }
-    let memfs = if arguments.with_memfs { Some(memfs::Memfs::start()?) } else { None };
-    if let Some(memfs) = &memfs {
-        sets.push(Set { name: "memfs".into(), dir: memfs.dir().into(), other: None });
-    }
+    let distance = arguments.round_trip.map(Duration::from_millis).map(Distance::new).transpose()?;
+    let memfs = arguments.with_memfs.then(memfs::Memfs::start).transpose()?;
+    let mut sets = Vec::from_iter(arguments.with_baton.iter().map(|options| Set::of_baton(options, distance.as_ref())));
+    sets.extend(arguments.sets);
+    sets.extend(arguments.with_local.map(|dir| Set::single("local", &dir)));
+    sets.extend(memfs.as_ref().map(|memfs| Set::single("memfs", memfs.dir())));
     if sets.is_empty() {
-        return Err(io::Error::other("nothing to measure: give NAME=DIR, --with-local DIR or --with-memfs"));
+        return Err(io::Error::other("nothing to measure: give NAME=DIR, --with-baton, --with-local or --with-memfs"));
     }
     let sizes = Sizes { n: arguments.n.max(4), bytes: arguments.size_mib.max(1) << 20 };
+    let settle = Duration::from_secs(arguments.settle);
     let scripts = [
         (arguments.programs, programs::WRITING),
         (arguments.reading, programs::READING),
         (arguments.postgresql, programs::POSTGRESQL),
     ];
     if let Some((_, script)) = scripts.into_iter().find(|(is_chosen, _)| *is_chosen) {
-        return time_programs(&sets, script, sizes, arguments.rounds).map(|()| true);
+        return time_programs(&sets, script, sizes, arguments.rounds, settle).map(|()| true);
     }
     let mut columns: Vec<Column> = sets.iter().map(|set| Column::new(&set.name)).collect();
     // The emptied directories stay until the end. A removal takes the parent's names out of the caches for a while, and
     // the next round would measure that.
     let mut emptied = Vec::new();
     for round in 0..arguments.rounds.max(1) {
-        emptied.push(one_round(&sets, sizes, round, &mut columns)?);
+        emptied.push(one_round(&sets, sizes, round, settle, &mut columns)?);
     }
     let text = if arguments.json { report::json(&columns) } else { report::table(&columns, arguments.verbose) };
     println!("{text}");
     Ok(columns.iter().all(Column::is_true))
 }
 
-fn time_programs(sets: &[Set], script: programs::Script, sizes: Sizes, rounds: usize) -> io::Result<()> {
+fn time_programs(
+    sets: &[Set],
+    script: programs::Script,
+    sizes: Sizes,
+    rounds: usize,
+    settle: Duration,
+) -> io::Result<()> {
     // The trees stay until the end, because freeing them would slow the next file system down.
     let (mut programs, mut trees) = (programs::Programs::prepare(script, sizes, sets.len())?, Vec::new());
     for round in 0..rounds.max(1) {
         for at in (0..sets.len()).map(|turn| (turn + round) % sets.len()) {
             let made = Made::new(&sets[at], &format!("bench.{}.{round}.{at}", std::process::id()))?;
-            programs.measure(at, &made.place)?;
+            await_quiet(settle)?;
+            programs.measure(at, &made.place, sets[at].baton.as_deref())?;
             trees.push(made);
         }
     }
-    println!("{}", programs.table(sets.iter().map(|set| &*set.name)));
+    println!("{}", programs.table(&Vec::from_iter(sets.iter().map(|set| &*set.name))));
     Ok(())
 }
 
 /// Runs every workload once, on every file system in turn. Returns the emptied directories.
-fn one_round(sets: &[Set], sizes: Sizes, round: usize, columns: &mut [Column]) -> io::Result<Vec<Made>> {
+fn one_round(
+    sets: &[Set],
+    sizes: Sizes,
+    round: usize,
+    settle: Duration,
+    columns: &mut [Column],
+) -> io::Result<Vec<Made>> {
     // Two names may mean one directory, so the name's number is in there as well.
     let name = |i: usize| format!("bench.{}.{round}.{i}", std::process::id());
     let made: Vec<Made> =
@@ -150,6 +191,7 @@ fn one_round(sets: &[Set], sizes: Sizes, round: usize, columns: &mut [Column]) -
         // Each round begins with another name, because the later ones meet the background work of the earlier ones.
         for at in (0..sets.len()).map(|turn| (turn + round) % sets.len()) {
             let (made, column) = (&made[at], &mut columns[at]);
+            await_quiet(settle)?;
             let result = (workload.run)(&made.place, sizes);
             let result =
                 result.map_err(|e| io::Error::new(e.kind(), format!("{} on {}: {e}", workload.name, column.name)))?;
@@ -163,6 +205,8 @@ fn one_round(sets: &[Set], sizes: Sizes, round: usize, columns: &mut [Column]) -
 /// A directory that is made for one round, and removed when it is dropped.
 struct Made {
     place: Place,
+    /// Whether the whole file system ends with this program, which is much faster than a removal.
+    is_temporary: bool,
 }
 
 impl Made {
@@ -170,7 +214,8 @@ impl Made {
         let dir = set.dir.join(name);
         let about = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", dir.display()));
         std::fs::create_dir(&dir).map_err(about)?;
-        let made = Made { place: Place { dir: dir.clone(), other: set.other.as_ref().map(|other| other.join(name)) } };
+        let place = Place { dir, other: set.other.as_ref().map(|other| other.join(name)) };
+        let made = Made { place, is_temporary: set.baton.is_some() };
         if let Some(other) = &made.place.other {
             wait_for(other)?;
         }
@@ -187,7 +232,9 @@ impl Made {
 
 impl Drop for Made {
     fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_dir_all(&self.place.dir) {
+        if !self.is_temporary
+            && let Err(error) = std::fs::remove_dir_all(&self.place.dir)
+        {
             eprintln!("bench: {} stays: {error}", self.place.dir.display());
         }
     }

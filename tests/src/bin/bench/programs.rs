@@ -1,8 +1,11 @@
 //! The times of whole programs on a tree of files: until a program ends, until its changes are durable, and on the
 //! processors of the whole machine.
 
+use crate::baton::Baton;
+use crate::processors::busy_seconds;
 use crate::report::quantile;
 use crate::workloads::{Place, Sizes};
+use baton_tests::harness::postgresql;
 use std::fmt::Write;
 use std::fs::{self, File};
 use std::io;
@@ -29,6 +32,8 @@ pub(crate) const READING: Script = &[
     ("ls -l", "ls -l $OTHER/few"),
     ("ls -l, again", "ls -l $OTHER/few"),
     ("grep -r", "grep -r 1 $OTHER/few"),
+    ("N files in a tree", "for d in $(seq 0 10 $((N - 1))); do mkdir -p tree/$d; seq 10 | split -l 1 - tree/$d/; done"),
+    ("ls -lR", "ls -lR $OTHER/tree"),
     ("make 30 N files", "mkdir many; cd many; for i in $(seq $((30 * N))); do : > $i; done"),
     ("find -size", "find $OTHER/many -size +1"),
     ("find -size, again", "find $OTHER/many -size +1"),
@@ -47,9 +52,8 @@ pub(crate) const POSTGRESQL: Script = &[
     ("pgbench, N commits", "serving pgbench -n -t $N"),
 ];
 
-/// The variables and functions of [`POSTGRESQL`]. The server refuses to run as root, and Debian keeps it out of `PATH`.
+/// The variables and functions of [`POSTGRESQL`]. The server refuses to run as root.
 const SERVER: &str = r#"
-    for programs in /usr/lib/postgresql/*/bin; do PATH=$programs:$PATH; done
     export PGUID=$(id -u) PGHOST=@bench.$$ PGUSER=bench PGDATABASE=postgres
     if [ $PGUID = 0 ]; then PGUID=65534 SU="setpriv --reuid=65534 --regid=65534 --clear-groups"; fi
     as_server() { $SU "$@"; }
@@ -71,14 +75,39 @@ pub(crate) struct Programs {
     script: Script,
     sizes: Sizes,
     input: tempfile::TempDir,
-    /// The seconds of each round, by file system and program: until its end, until the sync's, and on processors.
-    seconds: Vec<Vec<[Vec<f64>; 3]>>,
+    /// The shell lines that come before each program.
+    definitions: String,
+    /// The cost in each round, by file system and program.
+    costs: Vec<Vec<Vec<Cost>>>,
 }
+
+#[derive(Clone)]
+struct Cost {
+    ended: f64,
+    synced: f64,
+    busy: f64,
+    questions: Option<f64>,
+}
+
+type Measure = fn(&Cost) -> Option<f64>;
+
+/// The parts of the table: a title, the number of decimals, and the measure.
+const PARTS: [(&str, usize, Measure); 4] = [
+    ("seconds", 2, |cost| Some(cost.ended)),
+    ("seconds until synced", 2, |cost| Some(cost.synced)),
+    ("processor seconds", 2, |cost| Some(cost.busy)),
+    ("other mount's questions", 0, |cost| cost.questions),
+];
 
 impl Programs {
     pub(crate) fn prepare(script: Script, sizes: Sizes, sets: usize) -> io::Result<Programs> {
-        let seconds = vec![vec![Default::default(); script.len()]; sets];
-        let programs = Programs { script, sizes, input: tempfile::tempdir()?, seconds };
+        let mut definitions = String::new();
+        if script == POSTGRESQL {
+            let server = postgresql().ok_or_else(|| io::Error::other("PostgreSQL is not installed"))?;
+            definitions = format!("PATH='{}':$PATH{SERVER}", server.display());
+        }
+        let costs = vec![vec![Vec::new(); script.len()]; sets];
+        let programs = Programs { script, sizes, input: tempfile::tempdir()?, definitions, costs };
         let input = programs.input.path();
         fs::write(input.join(".gitconfig"), "[user]\nname = bench\nemail = bench@localhost\n[gc]\nauto = 0\n")?;
         if script == READING {
@@ -108,9 +137,8 @@ impl Programs {
             [("INPUT", self.input.path()), ("HOME", self.input.path()), ("OTHER", &std::path::absolute(other)?)];
         let large = format!("if=/dev/zero bs=1M count={} conv=fsync status=none", self.sizes.bytes >> 20);
         let sizes = [("N", self.sizes.n.to_string()), ("LARGE", large)];
-        let definitions = if self.script == POSTGRESQL { SERVER } else { "" };
         let status = Command::new("sh")
-            .args(["-ec", &format!("{definitions}{line}")])
+            .args(["-ec", &format!("{}{line}", self.definitions)])
             .current_dir(dir)
             .envs(paths)
             .envs(sizes)
@@ -120,40 +148,60 @@ impl Programs {
     }
 
     /// Runs all programs on one file system, which so bears its own background work.
-    pub(crate) fn measure(&mut self, set: usize, place: &Place) -> io::Result<()> {
+    pub(crate) fn measure(&mut self, set: usize, place: &Place, baton: Option<&Baton>) -> io::Result<()> {
         for (program, (_, line)) in self.script.iter().enumerate() {
-            let (busy_before, began) = (busy_seconds()?, Instant::now());
+            let (asked_before, busy_before, began) = (baton.map(Baton::questions), busy_seconds()?, Instant::now());
             self.run(line, &place.dir, place.either())?;
-            let [ended, synced, busy] = &mut self.seconds[set][program];
-            ended.push(began.elapsed().as_secs_f64());
+            let ended = began.elapsed().as_secs_f64();
             File::create(place.dir.join("mark"))?.sync_all()?;
-            synced.push(began.elapsed().as_secs_f64());
-            busy.push(busy_seconds()? - busy_before);
+            let (synced, busy) = (began.elapsed().as_secs_f64(), busy_seconds()? - busy_before);
+            let questions = baton.zip(asked_before).map(|(baton, before)| (baton.questions() - before) as f64);
+            self.costs[set][program].push(Cost { ended, synced, busy, questions });
         }
         self.run("rm -f tmp.*", self.input.path(), self.input.path())
     }
 
-    /// Returns the medians.
-    pub(crate) fn table<'n>(&self, names: impl Iterator<Item = &'n str>) -> String {
-        let mut text = format!("{:<24}", "seconds (synced) CPU");
-        text.extend(names.map(|name| format!("{name:>24}")));
-        for (program, (name, _)) in self.script.iter().enumerate() {
-            let _ = write!(text, "\n{name:<24}");
-            for set in &self.seconds {
-                let [ended, synced, busy] = set[program].each_ref().map(|rounds| quantile(rounds, 0.5));
-                let _ = write!(text, "{:>24}", format!("{ended:.2} ({synced:.2}) {busy:6.2}"));
+    /// Returns the medians. Beside each but the first stands the first file system's cost as a multiple of this one's.
+    pub(crate) fn table(&self, names: &[&str]) -> String {
+        let mut text = String::new();
+        for (title, decimals, measure) in PARTS {
+            if !self.costs.iter().flatten().flatten().any(|cost| measure(cost).is_some()) {
+                continue;
             }
+            let _ = write!(text, "\n{title:<24}");
+            text.extend(names.iter().map(|name| format!("{name:>18}")));
+            for (program, (name, _)) in self.script.iter().enumerate() {
+                let rounds = |set: usize| Vec::from_iter(self.costs[set][program].iter().filter_map(measure));
+                let _ = write!(text, "\n  {name:<22}");
+                for set in 0..names.len() {
+                    let first = (set > 0).then(|| rounds(0));
+                    let _ = write!(text, "{:>18}", cell(&rounds(set), &first.unwrap_or_default(), decimals));
+                }
+            }
+            text.push('\n');
         }
         text
     }
 }
 
-/// Returns the time for which this machine's processors have worked: for programs, the kernel and interrupts.
-fn busy_seconds() -> io::Result<f64> {
-    let stat = fs::read_to_string("/proc/stat")?;
-    let ticks = stat.split_whitespace().skip(1).map_while(|ticks| ticks.parse::<f64>().ok());
-    match Vec::from_iter(ticks)[..] {
-        [user, nice, system, _idle, _waiting, hard, soft, ..] => Ok((user + nice + system + hard + soft) / 100.0),
-        _ => Err(io::Error::other("/proc/stat has no times")),
+/// Returns the median of some rounds, and that of their ratios to the same rounds of the first file system.
+fn cell(rounds: &[f64], first: &[f64], decimals: usize) -> String {
+    let ratios = first.iter().zip(rounds).map(|(first, own)| first / own).filter(|ratio| ratio.is_finite());
+    match (quantile(rounds, 0.5), Vec::from_iter(ratios)) {
+        _ if rounds.is_empty() => "-".into(),
+        (median, ratios) if ratios.is_empty() => format!("{median:.decimals$}"),
+        (median, ratios) => format!("{median:.decimals$} ({:.2}x)", quantile(&ratios, 0.5)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ratio_compares_the_costs_of_the_same_round() {
+        assert_eq!(cell(&[1.0, 4.0, 2.0], &[3.0, 4.0, 8.0], 1), "2.0 (3.00x)");
+        assert_eq!(cell(&[0.0], &[1.0], 0), "0");
+        assert_eq!(cell(&[], &[1.0], 0), "-");
     }
 }

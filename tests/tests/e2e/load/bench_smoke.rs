@@ -1,12 +1,12 @@
 //! The benchmark runs to its end, tells the truth about a local file system and cleans up. Its results are not tested.
 
-use baton_tests::harness::postgresql;
+use baton_tests::harness::{is_root, postgresql};
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
 fn bench(arguments: &[&str]) -> Output {
-    let tiny = ["--n", "8", "--size-mib", "1", "--rounds", "2"];
+    let tiny = ["--n", "8", "--size-mib", "1", "--rounds", "2", "--settle", "0"];
     Command::new(env!("CARGO_BIN_EXE_bench")).args(tiny).args(arguments).output().unwrap()
 }
 
@@ -53,6 +53,29 @@ fn whole_programs_are_timed() {
     for (mode, row) in [("--programs", "untar"), ("--reading", "git status, again")] {
         let output = bench(&[mode, "--with-local", dir.path().to_str().unwrap()]);
         assert!(String::from_utf8_lossy(&output.stdout).contains(row), "{output:?}");
+    }
+}
+
+/// Returns the first figure of a row in one part of the programs' table.
+fn figure(output: &Output, part: &str, row: &str) -> f64 {
+    let said = String::from_utf8_lossy(&output.stdout);
+    let mut rows = said.lines().skip_while(|line| !line.starts_with(part));
+    let figures = rows.find_map(|line| line.trim_start().strip_prefix(row));
+    let first = figures.and_then(|figures| figures.split_whitespace().next()?.parse().ok());
+    first.unwrap_or_else(|| panic!("no {part} of {row} in {output:?}"))
+}
+
+#[test]
+fn a_cluster_is_started_and_its_questions_are_counted() {
+    let output = bench(&["--reading", "--with-baton=cache=64M"]);
+    assert!(figure(&output, "other mount's questions", "ls -lR") > 0.0);
+}
+
+#[test]
+fn distant_mounts_wait_for_a_round_trip() {
+    if is_root() {
+        let output = bench(&["--reading", "--with-baton", "--round-trip", "50"]);
+        assert!(figure(&output, "seconds", "ls -lR") >= 0.05);
     }
 }
 
