@@ -310,6 +310,13 @@ impl Computer {
         CallId(self.next_call)
     }
 
+    /// Notes that the mount sends the reply to a call.
+    pub(super) fn is_answered(&mut self, call: CallId) {
+        if let Some(at) = self.calls.get(&call) {
+            self.processes[*at].fenced = self.fenced;
+        }
+    }
+
     /// Delivers a reply of the machine to the kernel, and to the process that waits for it.
     pub(super) fn replied(
         &mut self,
@@ -389,7 +396,7 @@ impl Computer {
         valid: Option<Valid>,
     ) {
         let (process, saw) = (&mut self.processes[at], saw(act, &outcome));
-        process.learn(act, &saw, outcome.ok(), self.fenced);
+        process.learn(act, &saw, outcome.ok());
         if let Some(valid) = valid {
             process.opened(act, &saw, valid);
         }

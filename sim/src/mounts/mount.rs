@@ -174,11 +174,12 @@ impl Mount {
     fn carry_out(&mut self, scene: &mut Scene, session: Option<SessionId>, output: Output) {
         let (mount, incarnation) = (self.number, self.shell.incarnation());
         match output {
-            Output::Respond { call, outcome, valid } if valid == Valid::default() => {
-                self.replied(scene, incarnation, call, outcome, valid);
-            }
-            // A reply that the kernel may cache can be delayed on its way.
             Output::Respond { call, outcome, valid } => {
+                self.computer.is_answered(call);
+                if valid == Valid::default() {
+                    return self.replied(scene, incarnation, call, outcome, valid);
+                }
+                // A reply that the kernel may cache can be delayed on its way.
                 let (least, most) = if scene.rng.one_in(50) { (1_000, 30_000) } else { (1, 40) };
                 let delay = scene.rng.range(least, most);
                 scene.after(delay, Event::Reply(mount, incarnation, call, outcome, valid));

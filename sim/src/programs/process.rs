@@ -46,6 +46,8 @@ pub(crate) struct Process {
     pub(crate) pending: Option<Pending>,
     /// The kernel's knowledge when the call began.
     pub(crate) since: Since,
+    /// How often the mount had been fenced when it sent its last reply, which may arrive after the next fence.
+    pub(crate) fenced: u64,
     /// The current read through the kernel's pages.
     pub(crate) reads: Option<PageRead>,
     pub(super) open: Vec<Held>,
@@ -71,6 +73,7 @@ impl Process {
             client,
             pending: None,
             since: Since::default(),
+            fenced: 0,
             reads: None,
             open: Vec::new(),
             known: Vec::new(),
@@ -156,7 +159,7 @@ impl Process {
     }
 
     /// Updates what the process remembers after an act.
-    pub(crate) fn learn(&mut self, act: &Act, saw: &Saw, done: Option<Done>, fenced: u64) {
+    pub(crate) fn learn(&mut self, act: &Act, saw: &Saw, done: Option<Done>) {
         match (act, saw) {
             (Act::Create { name: LOG, .. }, Saw::Object(ino)) => self.log = Some(*ino),
             (Act::Create { name: LOG, .. }, _) => self.script.push_front(act.clone()),
@@ -187,19 +190,19 @@ impl Process {
             _ => {}
         }
         match done {
-            Some(done) => self.learn_from(saw, done, fenced),
+            Some(done) => self.learn_from(saw, done),
             None if self.audits && matches!(saw, Saw::Nothing) => self.script.push_front(act.clone()),
             None => {}
         }
     }
 
-    fn learn_from(&mut self, saw: &Saw, done: Done, fenced: u64) {
+    fn learn_from(&mut self, saw: &Saw, done: Done) {
         match done {
             // The log is only appended to, so it is not added to the files for other acts.
             Done::Opened { .. } if self.log.is_some() && self.log == object(saw) => {}
             Done::Opened { handle, attr } if Some(attr.ino) == self.lockable => self.lock_file = Some(handle),
             Done::Opened { handle, attr } => {
-                self.open.push(Held { handle, ino: attr.ino, write: true, cached: false, fenced });
+                self.open.push(Held { handle, ino: attr.ino, write: true, cached: false, fenced: self.fenced });
             }
             Done::Answer(Answer::Listing { entries, .. }) => {
                 for entry in entries {
