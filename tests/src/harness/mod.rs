@@ -146,7 +146,7 @@ fn under_test() -> PathBuf {
 }
 
 /// Returns the path of a program of the same build. Test programs lie in `deps`, and the others beside that folder.
-pub(crate) fn beside_the_test(name: &str) -> PathBuf {
+pub fn beside_the_test(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a test knows where it is");
     let folder = test.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).expect("a folder of the build");
     let program = folder.join(name);

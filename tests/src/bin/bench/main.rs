@@ -80,18 +80,20 @@ struct Set {
     other: Option<PathBuf>,
     /// The cluster, if this program has started it.
     baton: Option<Arc<Baton>>,
+    /// Whether the whole file system ends with this program, which is much faster than a removal.
+    is_temporary: bool,
 }
 
 impl Set {
     fn single(name: &str, dir: &Path) -> Set {
-        Set { name: name.into(), dir: dir.into(), other: None, baton: None }
+        Set { name: name.into(), dir: dir.into(), other: None, baton: None, is_temporary: false }
     }
 
     fn of_baton(options: &str, distance: Option<&Distance>) -> Set {
         let baton = Baton::start(options, distance);
         let [dir, other] = baton.dirs().map(PathBuf::from);
         let name = if options.is_empty() { "baton" } else { options }.into();
-        Set { name, dir, other: Some(other), baton: Some(Arc::new(baton)) }
+        Set { name, dir, other: Some(other), baton: Some(Arc::new(baton)), is_temporary: true }
     }
 }
 
@@ -124,11 +126,11 @@ fn main() -> ExitCode {
 /// Runs all rounds. Returns whether every file system told the truth.
 fn run(arguments: Arguments) -> io::Result<bool> {
     let distance = arguments.round_trip.map(Duration::from_millis).map(Distance::new).transpose()?;
-    let memfs = arguments.with_memfs.then(memfs::Memfs::start).transpose()?;
+    let memfs = arguments.with_memfs.then(memfs::Memfs::start);
     let mut sets = Vec::from_iter(arguments.with_baton.iter().map(|options| Set::of_baton(options, distance.as_ref())));
     sets.extend(arguments.sets);
     sets.extend(arguments.with_local.map(|dir| Set::single("local", &dir)));
-    sets.extend(memfs.as_ref().map(|memfs| Set::single("memfs", memfs.dir())));
+    sets.extend(memfs.as_ref().map(|memfs| Set { is_temporary: true, ..Set::single("memfs", memfs.dir()) }));
     if sets.is_empty() {
         return Err(io::Error::other("nothing to measure: give NAME=DIR, --with-baton, --with-local or --with-memfs"));
     }
@@ -202,10 +204,9 @@ fn one_round(
     Ok(made)
 }
 
-/// A directory that is made for one round, and removed when it is dropped.
+/// A directory that is made for one round, and removed when it is dropped, unless its file system is temporary.
 struct Made {
     place: Place,
-    /// Whether the whole file system ends with this program, which is much faster than a removal.
     is_temporary: bool,
 }
 
@@ -215,7 +216,7 @@ impl Made {
         let about = |e: io::Error| io::Error::new(e.kind(), format!("{}: {e}", dir.display()));
         std::fs::create_dir(&dir).map_err(about)?;
         let place = Place { dir, other: set.other.as_ref().map(|other| other.join(name)) };
-        let made = Made { place, is_temporary: set.baton.is_some() };
+        let made = Made { place, is_temporary: set.is_temporary };
         if let Some(other) = &made.place.other {
             wait_for(other)?;
         }

@@ -65,7 +65,7 @@ pub(crate) fn table(columns: &[Column], verbose: bool) -> String {
         let _ = write!(text, "{:>14}", column.name);
     }
     for column in &columns[1..] {
-        let _ = write!(text, "{:>14}", format!("{}/{}", column.name, columns[0].name));
+        let _ = write!(text, "{:>18}", format!("{}/{}", column.name, columns[0].name));
     }
     for workload in WORKLOADS {
         text.push('\n');
@@ -90,7 +90,7 @@ fn rate_row(text: &mut String, columns: &[Column], workload: &Workload) {
     }
     for column in &columns[1..] {
         let ratio = column.ratio_to(&columns[0], workload.name).map_or("-".into(), |ratio| format!("{ratio:.2}"));
-        let _ = write!(text, "{ratio:>14}");
+        let _ = write!(text, "{ratio:>18}");
     }
 }
 

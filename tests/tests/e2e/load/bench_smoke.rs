@@ -67,7 +67,7 @@ fn figure(output: &Output, part: &str, row: &str) -> f64 {
 
 #[test]
 fn a_cluster_is_started_and_its_questions_are_counted() {
-    let output = bench(&["--reading", "--with-baton=cache=64M"]);
+    let output = bench(&["--reading", "--with-baton=cache=64M", "--with-memfs"]);
     assert!(figure(&output, "other mount's questions", "ls -lR") > 0.0);
 }
 
