@@ -1,17 +1,12 @@
 //! A disk that does not answer reads of file data for as long as a test wants. The `memfs` program serves it.
 
-use super::mount::Mountpoint;
-use super::{Process, beside_the_test, eventually, folder};
+use super::{Memfs, folder};
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::Duration;
 
 pub struct HangingDisk {
-    // Dropped before the process that serves it.
-    at: Mountpoint,
+    memfs: Memfs,
     hold: PathBuf,
-    _process: Process,
 }
 
 /// While this lives, nothing that a node stored as slices can be read back. Drop this before the node ends: a process
@@ -20,19 +15,12 @@ pub struct Held<'d>(&'d HangingDisk);
 
 impl HangingDisk {
     pub fn new() -> HangingDisk {
-        let (at, hold) = (Mountpoint::new(), folder("hold").join("reads"));
-        let mut command = Command::new(beside_the_test("memfs"));
-        command.arg(&at.0).arg(&hold);
-        let mut process = Process::start("memfs", command);
-        eventually("memfs is mounted", Duration::from_secs(20), || {
-            assert!(process.is_running(), "{}", process.said());
-            at.is_mounted().then_some(())
-        });
-        HangingDisk { at, hold, _process: process }
+        let hold = folder("hold").join("reads");
+        HangingDisk { memfs: Memfs::start(Some(&hold)), hold }
     }
 
     pub fn path(&self) -> &Path {
-        &self.at.0
+        self.memfs.dir()
     }
 
     pub fn hold(&self) -> Held<'_> {

@@ -17,6 +17,7 @@ pub mod flood;
 mod guardian;
 mod hanging_disk;
 pub mod load;
+mod memfs;
 mod mount;
 mod narrow;
 mod net;
@@ -36,6 +37,7 @@ pub use dice::{Dice, random};
 pub use false_clock::FalseClock;
 pub use guardian::{folder, root};
 pub use hanging_disk::{HangingDisk, Held};
+pub use memfs::Memfs;
 pub use mount::{Mount, Up, need_fuse, sum_without};
 pub use narrow::Narrow;
 pub use net::Net;
@@ -146,7 +148,7 @@ fn under_test() -> PathBuf {
 }
 
 /// Returns the path of a program of the same build. Test programs lie in `deps`, and the others beside that folder.
-pub fn beside_the_test(name: &str) -> PathBuf {
+pub(crate) fn beside_the_test(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a test knows where it is");
     let folder = test.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).expect("a folder of the build");
     let program = folder.join(name);

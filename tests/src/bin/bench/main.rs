@@ -9,13 +9,13 @@
 //! write on the other mount. If one of them is not 0, the program fails.
 
 mod baton;
-mod memfs;
 mod processors;
 mod programs;
 mod report;
 mod workloads;
 
 use baton::{Baton, Distance};
+use baton_tests::harness::Memfs;
 use clap::Parser;
 use processors::await_quiet;
 use report::Column;
@@ -126,7 +126,7 @@ fn main() -> ExitCode {
 /// Runs all rounds. Returns whether every file system told the truth.
 fn run(arguments: Arguments) -> io::Result<bool> {
     let distance = arguments.round_trip.map(Duration::from_millis).map(Distance::new).transpose()?;
-    let memfs = arguments.with_memfs.then(memfs::Memfs::start);
+    let memfs = arguments.with_memfs.then(|| Memfs::start(None));
     let mut sets = Vec::from_iter(arguments.with_baton.iter().map(|options| Set::of_baton(options, distance.as_ref())));
     sets.extend(arguments.sets);
     sets.extend(arguments.with_local.map(|dir| Set::single("local", &dir)));
