@@ -12,6 +12,8 @@ use std::cmp::Reverse;
 /// [`decode_value`]. Anything that an earlier build would not understand needs a new number, even one more kind of
 /// value.
 const FORMAT: u8 = 1;
+/// The room for an inode, so that its buffer need not grow.
+const USUAL_BYTES: usize = 96;
 
 /// The error for bytes that are not a valid key or value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -118,7 +120,9 @@ fn number(rest: &mut &[u8]) -> Result<u64, CodecError> {
 }
 
 pub fn encode_value(value: &Value) -> Result<Vec<u8>, CodecError> {
-    postcard::to_extend(value, vec![FORMAT]).map_err(CodecError::Value)
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    bytes.push(FORMAT);
+    postcard::to_extend(value, bytes).map_err(CodecError::Value)
 }
 
 pub fn decode_value(bytes: &[u8]) -> Result<Value, CodecError> {

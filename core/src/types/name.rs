@@ -1,5 +1,5 @@
 use crate::limits::NAME_MAX;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, sync::Arc};
 
 /// The reason why some bytes are not a valid name.
@@ -22,8 +22,7 @@ pub enum BadName {
 }
 
 /// The name of a directory entry: 1 to 255 bytes, any but `/` and NUL, not `.` or `..`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "Vec<u8>", into = "Vec<u8>")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(Arc<[u8]>);
 
 impl Name {
@@ -53,8 +52,7 @@ impl Name {
 }
 
 /// The name of an extended attribute, including its namespace.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "Vec<u8>", into = "Vec<u8>")]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct XattrName(Arc<[u8]>);
 
 impl XattrName {
@@ -81,15 +79,14 @@ impl XattrName {
 
 macro_rules! like_bytes {
     ($name:ident) => {
-        impl TryFrom<Vec<u8>> for $name {
-            type Error = BadName;
-            fn try_from(bytes: Vec<u8>) -> Result<Self, BadName> {
-                $name::new(&bytes)
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_bytes(&self.0)
             }
         }
-        impl From<$name> for Vec<u8> {
-            fn from(name: $name) -> Vec<u8> {
-                name.0.to_vec()
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                $name::new(<&[u8]>::deserialize(deserializer)?).map_err(de::Error::custom)
             }
         }
         impl fmt::Debug for $name {
@@ -120,6 +117,14 @@ mod tests {
         assert_eq!(Name::new(b"a\0"), Err(BadName::Forbidden));
         assert_eq!(Name::new(b".."), Err(BadName::Dots));
         assert!(Name::new(&[0xff, 0xfe]).is_ok());
+    }
+
+    #[test]
+    fn a_name_is_stored_as_its_length_and_bytes_and_checked_when_it_is_read() {
+        let name = Name::new(&[b'a', 0xff]).unwrap();
+        assert_eq!(postcard::to_extend(&name, Vec::new()).unwrap(), [2, b'a', 0xff]);
+        assert_eq!(postcard::from_bytes(&[2, b'a', 0xff]), Ok(name));
+        assert!(postcard::from_bytes::<Name>(&[2, b'a', b'/']).is_err());
     }
 
     #[test]

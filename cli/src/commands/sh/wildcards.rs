@@ -70,7 +70,7 @@ impl Side {
             }
             Side::Tree => {
                 let folder = at.tree.look(&at.path(folder).ok()?).ok()?;
-                at.tree.list(folder.ino).ok()?.into_iter().map(|entry| entry.name.into()).collect()
+                at.tree.list(folder.ino).ok()?.into_iter().map(|entry| entry.name.as_bytes().to_vec()).collect()
             }
         })
     }
