@@ -75,6 +75,11 @@ impl Fact {
         has_covers && matches!(self.object, Object::Whole(_))
     }
 
+    /// Whether this is a copy of a part of a listing.
+    pub(crate) fn is_page(&self) -> bool {
+        matches!(self.record, Record::Range { from: Key::Listing(..), .. })
+    }
+
     /// Whether this is a copy of rights whose record no question reads. Lookups read only those of directories.
     pub(crate) fn is_rights_of_file(&self) -> bool {
         let is_file =

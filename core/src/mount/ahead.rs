@@ -5,7 +5,8 @@
 //! * **It looks up neighbours** (`git status`, `make`, `find -size`). After a few names of one page of a directory had
 //!   to be fetched, the mount lists that page.
 //! * **It goes through a long directory** (`ls -l`), with a listing or with lookups in order. The mount lists the next
-//!   pages meanwhile, one at a time.
+//!   pages meanwhile, one at a time. It gets as far ahead as the listing has come, because `find` reads 100,000 names
+//!   and then pauses to look at them.
 //! * **It walks a tree** (`ls -R`, `du`, `rsync`). When it lists a directory that another listing has just shown, the
 //!   mount lists the directories beside and below that one.
 //!
@@ -35,8 +36,10 @@ const SHOWN_MAX: usize = 2_048;
 /// The number of different names of a page after which the page is listed, and the pages for which names are counted.
 const NEIGHBOURS: usize = 4;
 const PAGES_MAX: usize = 32;
-/// The pages that are listed ahead of a program in a long directory.
+/// The pages that are listed ahead of a program in a long directory, at first.
 const PAGES_AHEAD: usize = 3;
+/// The memory that the copies of one page take, roughly.
+const PAGE_BYTES: usize = LISTING_MAX * 512;
 /// A pattern ends after this time. So a person who types `ls` twice starts no walk.
 const PATTERN_US: u64 = 1_000_000;
 
@@ -48,6 +51,10 @@ pub(super) struct Ahead {
     listed: u64,
     /// The directory of the last listing, and the place at which it ended.
     ended: Option<(Ino, Cookie)>,
+    /// The number of pages that have followed each other up to there.
+    streak: usize,
+    /// The memory for the pages that are listed ahead.
+    pub(super) room: usize,
     /// The number of directories that may still be listed for the walk.
     credit: usize,
     pages: VecDeque<Page>,
@@ -119,9 +126,10 @@ impl Ahead {
             (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, now),
             (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, end }), Some(_)) => {
                 // A single missing page means only that one of its files has changed.
-                let is_long = call != NOBODY && list.attrs && self.ended == Some((list.ino, list.after));
+                self.streak = if self.ended == Some((list.ino, list.after)) { self.streak + 1 } else { 0 };
                 self.ended = entries.last().map(|last| (list.ino, last.cookie));
-                let begun = is_long.then(|| Run { listing: list.clone(), more: PAGES_AHEAD, is_upwards: false });
+                let is_long = call != NOBODY && list.attrs && self.streak > 0 && facts.iter().any(Fact::is_page);
+                let begun = is_long.then(|| Run { listing: list.clone(), more: self.pages_ahead(), is_upwards: false });
                 self.due = run.or(begun).and_then(|run| run.next(entries, *end));
                 let below = entries.iter().rev().filter(|entry| entry.kind == Kind::Directory);
                 self.shown.extend(below.map(|entry| Shown { parent: list.ino, dir: entry.ino }));
@@ -168,8 +176,13 @@ impl Ahead {
     /// Whether a program asks for the page that is being listed. The mount then stays ahead of that program.
     pub(super) fn waits_for_page(&mut self, query: &Query) -> bool {
         let Query::ReadDir(list) = query else { return false };
+        let more = self.pages_ahead();
         let run = self.running.as_mut().filter(|run| (run.listing.ino, run.listing.after) == (list.ino, list.after));
-        run.map(|run| run.more = PAGES_AHEAD).is_some()
+        run.map(|run| run.more = more).is_some()
+    }
+
+    fn pages_ahead(&self) -> usize {
+        self.streak.min(self.room / PAGE_BYTES).max(PAGES_AHEAD)
     }
 
     fn next_directory(&mut self) -> Option<ReadDir> {

@@ -114,6 +114,7 @@ impl MountMachine {
 
     pub fn set_caching(&mut self, caching: Caching) {
         self.copies.caching = caching;
+        self.ahead.room = caching.bytes / 4;
         self.delegations.records.cache_bytes = caching.bytes;
     }
 

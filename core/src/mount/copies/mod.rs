@@ -59,7 +59,7 @@ pub(super) struct Copies {
     /// replies are here.
     left: BTreeMap<u64, Vec<Fact>>,
     stats: Stats,
-    /// The last listing brought copies of its entries, so the next one may be longer than its page.
+    /// The last listing brought copies of its page and its entries, so the next one may be longer than its page.
     lists_whole: bool,
 }
 
@@ -125,8 +125,8 @@ impl Copies {
     }
 
     /// Lists as many entries at once as a node answers, if they come with copies. The program's next pages are then
-    /// answered from these. The attributes come in any case: copies of listed files are cheaper than those of names
-    /// alone, and programs such as `find` ask for the attributes after they have read all names.
+    /// answered from these. The attributes come in any case, because copies of listed files are cheaper than those of
+    /// names alone.
     pub(super) fn whole_page(&self, query: Query) -> Query {
         match query {
             Query::ReadDir(list) if self.lists_whole => ReadDir { max: LISTING_MAX as u32, attrs: true, ..list }.into(),
@@ -134,10 +134,11 @@ impl Copies {
         }
     }
 
-    /// Notes whether a listing brought copies of its entries.
+    /// Notes whether a listing brought copies of its page and its entries.
     pub(super) fn listed(&mut self, reply: &Reply, facts: &[Fact]) {
         if let Reply::Done(Answer::Listing { .. }) = reply {
-            self.lists_whole = facts.iter().any(|fact| matches!(fact.object, Object::Entry(..)));
+            self.lists_whole =
+                facts.iter().any(Fact::is_page) && facts.iter().any(|fact| matches!(fact.object, Object::Entry(..)));
         }
     }
 

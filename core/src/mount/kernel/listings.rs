@@ -4,7 +4,8 @@
 //! the names and attributes that came with the listing. It keeps them under the same copies as after a lookup of each
 //! name, and forgets them in the same way. There are three limits:
 //!
-//! * The time is short. A recall has to wait for its end if the kernel had no room for the entry.
+//! * The time is short, unless the directory is long or has not changed for a while. A recall has to wait for its end
+//!   if the kernel had no room for the entry.
 //! * Subdirectories are left out, because a lookup has to find out whether they were moved
 //!   ([`locations`](super::locations)).
 //! * A directory whose names other mounts change is left out. Each change would wait for a notice to the kernel.
@@ -15,11 +16,14 @@ use crate::mount::copies::Copies;
 use crate::types::{Ino, Kind, Object};
 use std::collections::BTreeMap;
 
-/// The time for which the kernel may keep the entries.
-const KEPT_US: u64 = 100_000;
-/// The kernel counts that time from when the program gets a processor again, which may be late on a busy computer. So a
-/// recall sends notices for this long.
-const NOTIFIED_US: u64 = 300_000;
+/// The shortest and the longest time for which the kernel may keep the entries.
+const KEPT_MIN_US: u64 = 100_000;
+const KEPT_MAX_US: u64 = 700_000;
+/// The time that a program takes to read one entry and to look at it.
+const ENTRY_US: u64 = 10;
+/// The kernel counts from when the program gets a processor again, which may be late on a busy computer. So a recall
+/// sends notices for this much longer.
+const LATE_US: u64 = 200_000;
 /// The time after the recall of a name in which its directory is left out.
 const CONTESTED_US: u64 = 5_000_000;
 /// A recall of more names is taken for a delegation, whose holder makes its changes without further recalls.
@@ -53,11 +57,20 @@ impl Listings {
         if !files.iter().all(|(name, ino)| copies.cache.holds_all_of(name, *ino)) {
             return 0;
         }
+        let kept = time_to_keep(dir, copies, now);
         let keep = |(name, ino): &(Object, Ino)| {
-            let_kernel_keep_name(copies, name, *ino, NOTIFIED_US, now);
-            copies.let_kernel_keep(&Object::Whole(*ino), NOTIFIED_US, now);
-            copies.let_kernel_keep_found(*ino, KEPT_US, now)
+            let_kernel_keep_name(copies, name, *ino, kept + LATE_US, now);
+            copies.let_kernel_keep(&Object::Whole(*ino), kept + LATE_US, now);
+            copies.let_kernel_keep_found(*ino, kept, now)
         };
         files.iter().map(keep).min().unwrap_or(0)
     }
+}
+
+/// Returns for how long the kernel may keep the entries of a directory: until a program has read them all and looked at
+/// each, or for half as long as the directory has not changed.
+fn time_to_keep(dir: Ino, copies: &Copies, now: u64) -> u64 {
+    let Some(dir) = copies.cache.inode(dir) else { return KEPT_MIN_US };
+    let unchanged = u64::try_from(i128::from(now) - copies.lease.time_of(dir.ctime)).unwrap_or(0);
+    dir.size.saturating_mul(ENTRY_US).max(unchanged / 2).clamp(KEPT_MIN_US, KEPT_MAX_US)
 }

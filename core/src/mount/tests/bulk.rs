@@ -4,8 +4,8 @@ use super::copies::name;
 use super::*;
 use crate::meta::ops::{Lookup, LookupName, Mkdir, ReadDir};
 use crate::meta::testing::World;
-use crate::meta::{Memory, Recording, Step, Txn};
-use crate::types::Cookie;
+use crate::meta::{Key, Memory, Recording, Step, Txn, Value};
+use crate::types::{Cookie, Object};
 
 /// A mount whose node answers from a real tree, and gives out all copies.
 struct Reader {
@@ -13,6 +13,12 @@ struct Reader {
     store: Memory,
     round_trips: usize,
     questions: usize,
+    /// The time for which the kernel may keep the last answer.
+    kept: u64,
+    /// Whether the node withholds the copies of directories, as it does while another mount changes them.
+    is_changing: bool,
+    /// The number of entries that the node has listed.
+    listed: usize,
 }
 
 impl Reader {
@@ -33,7 +39,15 @@ impl Reader {
             };
             level = names.map(make).collect();
         }
-        Reader { script: Script::connected(), store, round_trips: 0, questions: 0 }
+        Reader {
+            script: Script::connected(),
+            store,
+            round_trips: 0,
+            questions: 0,
+            kept: 0,
+            is_changing: false,
+            listed: 0,
+        }
     }
 
     /// Makes a root with so many files, which are named by their numbers.
@@ -44,12 +58,15 @@ impl Reader {
     /// Asks a question. If the program has to wait, the node answers everything that was sent so far.
     fn ask(&mut self, query: impl Into<Query>) -> Answer {
         self.script.wait(500);
-        self.script.says(ToMount::Lease { sent: self.script.now, lasts: 600_000, date: TODAY, delegates: false });
+        self.script.says(ToMount::Lease { sent: self.script.now, lasts: 1_100_000, date: TODAY, delegates: false });
         self.script.call(Call::Ask(query.into()));
         loop {
             let response = self.script.out.extract_if(.., |output| matches!(output, Output::Respond { .. })).next();
             match response {
-                Some(Output::Respond { outcome: Ok(Done::Answer(answer)), .. }) => return answer,
+                Some(Output::Respond { outcome: Ok(Done::Answer(answer)), valid, .. }) => {
+                    self.kept = valid.entry.saturating_sub(self.script.now);
+                    return answer;
+                }
                 Some(other) => panic!("{other:?}"),
                 None => self.round_trip(),
             }
@@ -62,7 +79,11 @@ impl Reader {
             let ToNode::Ask { id, query, keep, .. } = message else { continue };
             let recording = Recording::new(&self.store);
             let reply = Reply::Done(query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap());
-            let facts = if keep { recording.facts(&query) } else { Vec::new() };
+            let mut facts = if keep { recording.facts(&query) } else { Vec::new() };
+            facts.retain(|fact| !self.is_changing || fact.object != Object::Whole(Ino::ROOT));
+            if let Reply::Done(Answer::Listing { entries, .. }) = &reply {
+                self.listed += entries.len();
+            }
             self.questions += 1;
             self.script.says(ToMount::Answer { id, reply, facts });
         }
@@ -76,6 +97,16 @@ impl Reader {
         let listing = self.ask(ReadDir { ino, after: Cookie(0), max: 192, attrs: true });
         let Answer::Listing { entries, end: true } = listing else { panic!("{listing:?}") };
         entries.iter().map(|entry| entry.ino).collect()
+    }
+
+    /// Reads so many entries of the root, as the kernel does.
+    fn read_root(&mut self, count: usize) {
+        let (mut after, mut read) = (Cookie(0), 0);
+        while read < count {
+            let page = self.ask(ReadDir { ino: Ino::ROOT, after, max: 192, attrs: true });
+            let Answer::Listing { entries, .. } = page else { panic!("{page:?}") };
+            (after, read) = (entries.last().unwrap().cookie, read + entries.len());
+        }
     }
 
     fn walk(&mut self, dir: Ino) -> usize {
@@ -138,7 +169,6 @@ fn a_program_that_reads_all_names_first_finds_their_attributes_here() {
     let mut reader = Reader::with_files(6_000);
     let (mut after, mut is_over) = (Cookie(0), false);
     while !is_over {
-        // The kernel asks for attributes only with the first page.
         let page = reader.ask(ReadDir { ino: Ino::ROOT, after, max: 1_000, attrs: after == Cookie(0) });
         let Answer::Listing { entries, end } = page else { panic!("{page:?}") };
         (after, is_over) = (entries.last().unwrap().cookie, end);
@@ -169,14 +199,38 @@ fn the_listings_of_a_command_bring_no_copies() {
 #[test]
 fn the_pages_of_a_long_listing_are_asked_for_ahead_and_each_once() {
     let mut reader = Reader::new(&[6_000]);
-    let mut listed = Vec::<crate::meta::DirEntry>::new();
-    while listed.len() < 6_000 {
-        let after = listed.last().map_or(Cookie(0), |last| last.cookie);
-        let Answer::Listing { entries, .. } = reader.ask(ReadDir { ino: Ino::ROOT, after, max: 192, attrs: true })
-        else {
-            panic!()
-        };
-        listed.extend(entries);
-    }
+    reader.read_root(6_000);
     assert_eq!((reader.script.mount.stats().asked, reader.questions), (2, 7));
+}
+
+#[test]
+fn the_mount_gets_as_far_ahead_as_a_listing_has_come_and_as_its_cache_allows() {
+    let pages_after_a_pause = |bytes| {
+        let mut reader = Reader::with_files(30_000);
+        reader.script.mount.set_caching(Caching { bytes, guesses: true });
+        reader.read_root(10_000);
+        (0..30).for_each(|_| reader.round_trip());
+        reader.listed / 1_024
+    };
+    assert_eq!([256 << 20, 12 << 20].map(pages_after_a_pause), [10 + 9, 10 + 6]);
+}
+
+#[test]
+fn each_entry_of_a_changing_directory_is_listed_once() {
+    let mut reader = Reader { is_changing: true, ..Reader::with_files(3_000) };
+    reader.read_root(3_000);
+    assert_eq!(reader.listed, 3_000);
+}
+
+#[test]
+fn the_kernel_keeps_the_entries_of_long_and_of_quiet_directories_for_longer() {
+    let kept = |files, unchanged_ms: i128| {
+        let mut reader = Reader::with_files(files);
+        let Some(Value::Inode(root)) = reader.store.0.get_mut(&Key::Inode(Ino::ROOT)) else { panic!() };
+        root.ctime = Stamp::from_nanos(TODAY.as_nanos() - unchanged_ms * 1_000_000);
+        reader.read_root(1);
+        reader.kept / 1_000
+    };
+    assert_eq!([0, 600, 60_000, -60_000].map(|unchanged_ms| kept(10, unchanged_ms)), [100, 300, 700, 100]);
+    assert_eq!(kept(20_000, 0), 200);
 }

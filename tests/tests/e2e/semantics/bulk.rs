@@ -35,6 +35,26 @@ fn the_kernel_keeps_the_entries_of_a_listing_until_they_change() {
     assert!(!here.join(name).exists());
 }
 
+/// `find` reads all names of a directory before it looks at the first file.
+#[test]
+fn find_asks_the_mount_about_few_files_and_sees_their_changes() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "found");
+    place.sh("seq 3000 | xargs touch; baton put . $T");
+    let find = |mount: &Mount| sh(&mount.path("found"), "find . -type f -size +0 | sort");
+    let mount = eventually_ok(TRIES_FOR, || {
+        let mount = Mount::start_with(cluster.address(cluster.leader()), &["--metrics", "127.0.0.1:0"]);
+        assert_eq!(find(&mount), "");
+        let calls = metric(&mount, "call_seconds_count");
+        if (1..300).contains(&calls) { Ok(mount) } else { Err(format!("{calls} calls are too many")) }
+    });
+    let other = cluster.mount();
+    assert_eq!(find(&mount), "");
+    sh(&other.path("found"), "echo new > 1; echo new > new; mv new 1500; rm 3000");
+    assert_eq!(sh(&mount.path("found"), "cat 1 1500; test ! -e 3000"), "new\nnew\n");
+    assert_eq!(find(&mount), "./1\n./1500\n");
+}
+
 /// `BATON_READERS=30` has more mounts read.
 #[test]
 fn a_change_of_one_listed_file_costs_each_mount_one_recall() {
