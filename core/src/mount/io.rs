@@ -120,7 +120,7 @@ pub struct Caching {
 
 impl Default for Caching {
     fn default() -> Caching {
-        Caching { bytes: 128 << 20, guesses: true }
+        Caching { bytes: 256 << 20, guesses: true }
     }
 }
 

@@ -115,7 +115,7 @@ impl MountMachine {
     pub fn set_caching(&mut self, caching: Caching) {
         self.copies.caching = caching;
         self.ahead.room = caching.bytes / 4;
-        self.delegations.records.cache_bytes = caching.bytes;
+        self.delegations.records.room = caching.bytes / 2;
     }
 
     /// Lowers the number of names above which a directory counts as large. The simulator has only small ones.

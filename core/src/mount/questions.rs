@@ -15,7 +15,7 @@ use crate::session::Reply;
 use crate::types::{Cred, Ino, Kind, Name, Object};
 
 /// A file is long if only this many like it fit into the cache: 1 MiB by default. Shorter ones are cheap to read again.
-const LONG_FILES_IN_CACHE: usize = 128;
+const LONG_FILES_IN_CACHE: usize = 256;
 
 impl MountMachine {
     pub(super) fn ask(&mut self, id: CallId, cred: Cred, query: Query) {

@@ -29,7 +29,7 @@ impl MountMachine {
     pub(super) fn layout_came(&mut self, guess: &ReadLayout, reply: Reply) {
         let layout = if let Reply::Done(Answer::Layout(layout)) = reply { Some(layout) } else { None };
         if let Some(layout) = &layout {
-            let keep = layout.size <= self.copies.caching.bytes as u64 / 2;
+            let keep = layout.size <= self.copies.caching.bytes as u64 / 4;
             self.out.extend(parts(&layout.pieces).into_iter().map(|part| Output::Prefetch { part, keep }));
         }
         self.read_ahead.answered(guess, layout, &self.copies);

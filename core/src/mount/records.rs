@@ -20,8 +20,8 @@ const NAME_BYTES: usize = 128;
 pub(super) struct Records {
     objects: BTreeMap<Ino, Box<Delegated>>,
     names: usize,
-    /// The memory for the mount's copies. The names may take as much again.
-    pub(super) cache_bytes: usize,
+    /// The memory for the names.
+    pub(super) room: usize,
     /// The directory whose names are still being listed.
     pub(super) incomplete: Option<Ino>,
     /// The names of large directories that were returned. They are freed in steps.
@@ -83,7 +83,7 @@ impl Records {
     }
 
     fn names_max(&self) -> usize {
-        DELEGATED_NAMES_MIN.max(self.cache_bytes / NAME_BYTES)
+        DELEGATED_NAMES_MIN.max(self.room / NAME_BYTES)
     }
 
     pub(super) fn inode(&self, ino: Ino) -> Option<&Inode> {
@@ -198,7 +198,7 @@ impl Records {
     pub(super) fn clear(&mut self) -> Vec<Ino> {
         let inos = Vec::from_iter(self.objects.keys().copied());
         inos.iter().for_each(|ino| _ = self.remove(*ino));
-        *self = Records { cache_bytes: self.cache_bytes, ended: std::mem::take(&mut self.ended), ..Records::default() };
+        *self = Records { room: self.room, ended: std::mem::take(&mut self.ended), ..Records::default() };
         inos
     }
 

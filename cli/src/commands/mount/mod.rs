@@ -51,7 +51,7 @@ pub(crate) struct Mount {
     other: Option<OsString>,
     /// Mount options, separated by commas: allow_other, nonempty, ro, suid, dev; timeout=SECONDS (30) and hard or soft:
     /// after this time without an answer, a soft mount gives its programs ETIMEDOUT; a hard one (the default) logs that
-    /// and waits on; wait=SECONDS (15) for the first answer; noexec; cache=SIZE (256M) of memory for names,
+    /// and waits on; wait=SECONDS (15) for the first answer; noexec; cache=SIZE (384M) of memory for names,
     /// attributes and data; secret=FILE, key=FILE, plaintext; durable=fsync|close|op: only fsync waits for the
     /// disks (the default, as on a local disk), or close too, or every change; parallel_writes:
     /// writers to one file do not wait for each other (a program that maps a file while it writes to it may hang)
@@ -106,12 +106,12 @@ impl Mount {
         let options = MountOptions { source, ..options };
         let mountpoint = fuse::prepare(Path::new(&mountpoint), &options)?;
         let client = Client::new(ClientOptions { client: names::client(&mountpoint), patience });
-        client.set_caching(Caching { bytes: cache / 2, guesses: true });
+        client.set_caching(Caching { bytes: cache / 3 * 2, guesses: true });
         client.set_durable(durable);
         let grpc = GrpcOptions {
             addresses: addresses.clone(),
             credentials: credentials::mine(),
-            cache_bytes: cache as u64 / 2,
+            cache_bytes: cache as u64 / 3,
         };
         let link = GrpcLink::start(&client, grpc).map_err(Failure::io("start the connection's thread"))?;
         let serve_until_end = || {

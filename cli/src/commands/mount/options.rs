@@ -43,7 +43,7 @@ pub(super) struct Options {
     /// The time for a first answer. After that, the mount is given up.
     pub(super) wait: Duration,
     pub(super) keys: Told,
-    /// The bytes of memory for caches: one half for names and attributes, the other for file data.
+    /// The bytes of memory for caches: two thirds for names and attributes, and one for file data.
     pub(super) cache: usize,
     pub(super) durable: Durable,
 }
@@ -73,7 +73,7 @@ impl Options {
     /// Parses options. Of two that contradict each other, the later one counts.
     pub(super) fn parse(options: &[String]) -> Result<Options, Failure> {
         let (mut mount, mut patience, mut wait) = (MountOptions::default(), Patience::default(), 15);
-        let (mut keys, mut cache) = (Told::default(), 2 * Caching::default().bytes);
+        let (mut keys, mut cache) = (Told::default(), Caching::default().bytes / 2 * 3);
         let mut durable = DURABLE;
         for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
