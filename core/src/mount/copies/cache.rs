@@ -149,6 +149,13 @@ impl Cache {
         Some(times)
     }
 
+    /// Does the same for the name and the whole of a listed file, with one search.
+    pub(super) fn use_listed(&mut self, name: &Object, file: Ino, now: u64) -> Option<[&mut Times; 2]> {
+        let mut both = self.listed.both_times(name, file)?;
+        both.iter_mut().for_each(|times| times.used = now);
+        Some(both)
+    }
+
     pub(crate) fn get_mut(&mut self, object: &Object) -> Option<&mut Held> {
         self.single_out(object);
         self.held.get_mut(object)

@@ -41,6 +41,10 @@ impl File {
         size_of::<File>() + in_maps + NAME_BYTES + self.place.1.as_bytes().len() + self.inode.target.len()
     }
 
+    fn is_at(&self, name: &Object) -> bool {
+        matches!(name, Object::Entry(dir, name) if (self.place.0, &self.place.1) == (*dir, name))
+    }
+
     fn objects(&self, ino: Ino) -> [Object; 3] {
         [Object::Entry(self.place.0, self.place.1.clone()), Object::Rights(ino), Object::Whole(ino)]
     }
@@ -87,8 +91,12 @@ impl Listed {
 
     /// Whether a file is here under this name.
     pub(super) fn has(&self, name: &Object, ino: Ino) -> bool {
-        let Object::Entry(dir, name) = name else { return false };
-        self.files.get(&ino).is_some_and(|file| (file.place.0, &file.place.1) == (*dir, name))
+        self.files.get(&ino).is_some_and(|file| file.is_at(name))
+    }
+
+    /// Returns the times of the name and of the whole file, if the file is here under this name.
+    pub(super) fn both_times(&mut self, name: &Object, ino: Ino) -> Option<[&mut Times; 2]> {
+        self.files.get_mut(&ino).filter(|file| file.is_at(name)).map(|file| [&mut file.name, &mut file.whole])
     }
 
     fn file_of(&self, object: &Object) -> Option<Ino> {

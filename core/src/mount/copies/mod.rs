@@ -156,7 +156,7 @@ impl Copies {
 
     /// Returns until when the kernel may keep what it is about to be told of an object; 0 if not at all.
     pub(super) fn let_kernel_keep(&mut self, object: &Object, longest: u64, now: u64) -> u64 {
-        let until = self.lease.until().saturating_sub(KERNEL_ROUNDS_US).min(now + longest);
+        let until = self.within_lease(now + longest);
         let Some(times) = self.cache.use_copy(object, now).filter(|_| until > now) else { return 0 };
         times.until = times.until.max(until + KERNEL_ROUNDS_US);
         until
@@ -172,6 +172,27 @@ impl Copies {
             times.sure_until = times.sure_until.max(until + KERNEL_ROUNDS_US);
         }
         until
+    }
+
+    /// Does both for a file of a listing and its name, if one record stands for them. Recalls send notices for `late`
+    /// longer than the kernel may keep them.
+    pub(super) fn let_kernel_keep_listed(
+        &mut self,
+        name: &Object,
+        ino: Ino,
+        (longest, late): (u64, u64),
+        now: u64,
+    ) -> Option<u64> {
+        let [until, notified] = [longest, longest + late].map(|time| self.within_lease(now + time));
+        let [name, whole] = self.cache.use_listed(name, ino, now).filter(|_| until > now)?;
+        name.until = name.until.max(notified + KERNEL_ROUNDS_US);
+        whole.until = whole.until.max(notified + KERNEL_ROUNDS_US);
+        whole.sure_until = whole.sure_until.max(until + KERNEL_ROUNDS_US);
+        Some(until)
+    }
+
+    fn within_lease(&self, until: u64) -> u64 {
+        self.lease.until().saturating_sub(KERNEL_ROUNDS_US).min(until)
     }
 }
 

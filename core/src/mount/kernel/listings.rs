@@ -59,9 +59,11 @@ impl Listings {
         }
         let kept = time_to_keep(dir, copies, now);
         let keep = |(name, ino): &(Object, Ino)| {
-            let_kernel_keep_name(copies, name, *ino, kept + LATE_US, now);
-            copies.let_kernel_keep(&Object::Whole(*ino), kept + LATE_US, now);
-            copies.let_kernel_keep_found(*ino, kept, now)
+            copies.let_kernel_keep_listed(name, *ino, (kept, LATE_US), now).unwrap_or_else(|| {
+                let_kernel_keep_name(copies, name, *ino, kept + LATE_US, now);
+                copies.let_kernel_keep(&Object::Whole(*ino), kept + LATE_US, now);
+                copies.let_kernel_keep_found(*ino, kept, now)
+            })
         };
         files.iter().map(keep).min().unwrap_or(0)
     }
