@@ -149,9 +149,17 @@ impl Mount {
 
     /// Returns the number of messages of one kind that the mount has sent so far.
     pub fn sent(&self, kind: &str) -> u64 {
-        const SENT: &str = "baton_mount_messages_sent_total";
+        self.count_of("baton_mount_messages_sent_total", kind)
+    }
+
+    /// Returns the number of messages of one kind that the mount has received so far.
+    pub fn received(&self, kind: &str) -> u64 {
+        self.count_of("baton_mount_messages_received_total", kind)
+    }
+
+    fn count_of(&self, metric: &str, kind: &str) -> u64 {
         let page = self.metrics();
-        sum_without(&page, SENT, &[]) - sum_without(&page, SENT, &[kind])
+        sum_without(&page, metric, &[]) - sum_without(&page, metric, &[kind])
     }
 
     /// Kills the mount with SIGKILL. The mount point is free again when this returns.

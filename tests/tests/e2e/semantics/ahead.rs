@@ -80,12 +80,9 @@ fn a_tree_is_unpacked_far_from_the_nodes_and_the_other_mount_sees_all_of_it() {
 
 /// Runs a script, and returns the number of messages with replies that the mount got: one for each commit at least.
 fn commits_during(mount: &Mount, script: &str) -> u64 {
-    const MESSAGES: &str = "baton_mount_messages_received_total";
-    let replies =
-        |metrics: String| sum_without(&metrics, MESSAGES, &[]) - sum_without(&metrics, MESSAGES, &["replies"]);
-    let before = replies(mount.metrics());
+    let before = mount.received("replies");
     sh(mount.dir(), script);
-    replies(mount.metrics()) - before
+    mount.received("replies") - before
 }
 
 #[test]
