@@ -1,11 +1,13 @@
 //! # Bytes that a program is about to read
 //!
-//! A read takes two round trips: one for the layout, and one for the slices. The mount starts them early in three cases:
+//! A read takes two round trips: one for the layout, and one for the slices. The mount starts them early in four cases:
 //!
 //! * **A program opens a short file.** Its bytes are asked for with the open.
 //! * **It opens short files that were made together** (`grep -r`, `cp -r`, a build). The known files with the next
 //!   inode numbers are asked for too.
 //! * **It reads a file in order.** The mount stays as far ahead as the program has come, up to [`AHEAD_MAX`].
+//! * **It jumps around in a file that does not change** (a table of a database). If the file is small enough to keep, the
+//!   mount fetches the whole windows around some of the reads.
 //!
 //! The inputs are opens and reads, and the outputs are questions for layouts. The answers go into [`Layouts`], and the
 //! shell fetches their slices. These questions bring no copies, so a wrong guess causes no recall.
@@ -19,7 +21,7 @@ use super::records::Records;
 use crate::limits::{FILE_SIZE_MAX, INLINE_WRITE_MAX};
 use crate::meta::ops::ReadLayout;
 use crate::meta::{Inode, Layout, PieceSource};
-use crate::types::{Ino, Kind};
+use crate::types::{Ino, Kind, Version};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
@@ -35,7 +37,14 @@ const PATTERN_US: u64 = 1_000_000;
 const AHEAD_MAX: u64 = 8 * WINDOW;
 /// The bytes for which a reader gets no guesses, after a layout has brought much data itself.
 const PAUSE: u64 = 16 * WINDOW;
-/// The most opens and readers that are remembered.
+/// The jumps in a file after which a window is fetched: the first one, each further one, and one after a layout has
+/// brought much data itself.
+const JUMPS_FIRST: u32 = 32;
+const JUMPS_NEXT: u32 = 8;
+const JUMPS_PAUSE: u32 = 1_024;
+/// A file is small enough to keep if this many like it fit into the cache: 16 MiB by default.
+const KEPT_FILES_IN_CACHE: usize = 16;
+/// The most opens, readers and files with jumps that are remembered.
 const RECENT_MAX: usize = 16;
 
 #[derive(Default)]
@@ -44,6 +53,7 @@ pub(super) struct ReadAhead {
     /// The short files that were opened last, and when.
     opened: VecDeque<(Ino, u64)>,
     readers: VecDeque<Reader>,
+    jumps: VecDeque<Jumps>,
     /// The unanswered guesses, each with the size of its file if that is short.
     under_way: BTreeMap<Window, u64>,
 }
@@ -54,6 +64,13 @@ struct Reader {
     began: u64,
     reached: u64,
     asked: u64,
+}
+
+/// A version of a file, and the number of jumps in it until the next guess.
+struct Jumps {
+    ino: Ino,
+    content: Version,
+    left: u32,
 }
 
 /// The files whose layouts can be asked for ahead: those with a copy, and delegated ones without waiting changes.
@@ -110,7 +127,8 @@ impl ReadAhead {
     }
 
     /// Notes a read, and returns the guesses.
-    pub(super) fn read(&mut self, &ReadLayout { ino, offset, len }: &ReadLayout, known: Files<'_>) -> Vec<ReadLayout> {
+    pub(super) fn read(&mut self, read: &ReadLayout, known: Files<'_>) -> Vec<ReadLayout> {
+        let &ReadLayout { ino, offset, len } = read;
         let size = known.inode(ino).map_or(FILE_SIZE_MAX, |inode| inode.size);
         let end = offset.saturating_add(len.into());
         if end >= size || known.journal.has_changes_of(ino) {
@@ -119,6 +137,7 @@ impl ReadAhead {
         // One read of the kernel may overtake another.
         let goes_on = |reader: &Reader| reader.ino == ino && reader.reached.abs_diff(offset) <= 2 * u64::from(len);
         let reader = self.readers.iter().position(goes_on).and_then(|at| self.readers.remove(at));
+        let around = if reader.is_none() { self.jumped(window_of(read), known) } else { None };
         let Reader { began, reached, asked, .. } =
             reader.unwrap_or(Reader { ino, began: offset, reached: end, asked: 0 });
         let reached = reached.max(end);
@@ -126,7 +145,20 @@ impl ReadAhead {
         let to = size.min(reached + offset.saturating_sub(began).min(AHEAD_MAX));
         self.readers.push_front(Reader { ino, began, reached, asked: asked.max(to) });
         self.readers.truncate(RECENT_MAX);
-        (from..to).step_by(WINDOW as usize).filter_map(|offset| self.guess((ino, offset), 0)).collect()
+        (from..to).step_by(WINDOW as usize).filter_map(|offset| self.guess((ino, offset), 0)).chain(around).collect()
+    }
+
+    /// Notes a read that continues no other one, and returns the guess.
+    fn jumped(&mut self, window @ (ino, _): Window, known: Files<'_>) -> Option<ReadLayout> {
+        let largest = (known.copies.caching.bytes / KEPT_FILES_IN_CACHE) as u64;
+        let inode = known.inode(ino).filter(|inode| inode.size <= largest)?;
+        let jumps = self.jumps.iter().position(|jumps| jumps.ino == ino).and_then(|at| self.jumps.remove(at));
+        let left = jumps.filter(|jumps| jumps.content == inode.content).map_or(JUMPS_FIRST, |jumps| jumps.left);
+        let is_due = left <= 1 && self.layouts.get(window, inode).is_none();
+        let left = if is_due { JUMPS_NEXT } else { left.saturating_sub(1) };
+        self.jumps.push_front(Jumps { ino, content: inode.content, left });
+        self.jumps.truncate(RECENT_MAX);
+        if is_due { self.guess(window, 0) } else { None }
     }
 
     fn guess(&mut self, window @ (ino, offset): Window, short: u64) -> Option<ReadLayout> {
@@ -152,6 +184,7 @@ impl ReadAhead {
         if inline.map(|piece| piece.len).sum::<u64>() > SHORT_BYTES_MAX {
             let readers = self.readers.iter_mut().filter(|reader| reader.ino == guess.ino);
             readers.for_each(|reader| reader.began = reader.reached + PAUSE);
+            self.jumps.iter_mut().filter(|jumps| jumps.ino == guess.ino).for_each(|jumps| jumps.left = JUMPS_PAUSE);
         }
         self.layouts.keep(window_of(guess), layout, room(copies));
     }

@@ -39,8 +39,12 @@ impl Reader {
 
     /// Makes a file of 24 slices.
     fn long(&mut self) -> Ino {
+        self.of_slices(24)
+    }
+
+    fn of_slices(&mut self, count: u64) -> Ino {
         let ino = self.world.file("long");
-        for number in 1..=24 {
+        for number in 1..=count {
             let data = WriteData::Slice(slice(number, MIB));
             self.world.run(&Cred::ROOT, Write { ino, at: WriteAt::End, data, kill_suid: false }).unwrap();
         }
@@ -153,13 +157,32 @@ fn a_long_file_is_fetched_ahead_of_its_reader() {
 }
 
 #[test]
-fn random_reads_start_no_guesses() {
+fn random_reads_in_a_large_file_start_no_guesses() {
     let mut reader = Reader::new();
     let file = reader.long();
     for step in 0..200 {
         reader.read(file, step * 2_503 % 6_144 * 4_096, 4_096);
     }
     assert_eq!((reader.asked.len(), reader.prefetched.len()), (200, 0));
+}
+
+#[test]
+fn random_reads_in_a_small_file_bring_each_window_once_unless_the_file_keeps_changing() {
+    for (changes, windows, questions) in [(false, 8, 0..150), (true, 0, 1_000..1_001)] {
+        let mut reader = Reader::new();
+        let file = reader.of_slices(8);
+        for step in 0..1_000 {
+            if changes && step % 30 == 0 {
+                reader.script.says(ToMount::Recall(vec![Object::Whole(file)]));
+                reader.world.write(file, 8 * u64::from(MIB), b"new");
+                reader.stat(file);
+            }
+            let at = step * 839 % 2_047 * 4_096;
+            assert!(reader.read(file, at, 4_096) == bytes(at, 4_096), "at {at}");
+        }
+        assert_eq!(reader.prefetched.len(), windows);
+        assert!(questions.contains(&reader.asked.len()), "{}", reader.asked.len());
+    }
 }
 
 #[test]

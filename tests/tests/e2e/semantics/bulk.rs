@@ -152,6 +152,33 @@ fn readers_far_from_the_nodes_ask_for_few_of_their_bytes_and_see_changes() {
 }
 
 #[test]
+fn random_reads_in_a_small_table_ask_few_questions_and_see_changes() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "db");
+    place.sh("head -c 4M /dev/urandom > table; baton put table $T/table");
+    let other = cluster.mount();
+    let table = other.path("db/table");
+    let read_all = |file: &File| {
+        let (expected, mut page) = (std::fs::read(&table).unwrap(), [0; 4096]);
+        for at in (0..1_024).map(|step| step * 421 % 1_024 * 4_096) {
+            file.read_exact_at(&mut page, at as u64).unwrap();
+            assert!(page == expected[at..at + page.len()], "at {at}");
+        }
+    };
+    let (file, _mount) = eventually_ok(TRIES_FOR, || {
+        let mount = Mount::start_with(cluster.address(cluster.leader()), &["--metrics", "127.0.0.1:0"]);
+        // The kernel keeps no pages of a file that is open for writing.
+        let file = File::options().read(true).write(true).open(mount.path("db/table")).unwrap();
+        read_all(&file);
+        let asked = metric(&mount, "asked_total");
+        if asked < 200 { Ok((file, mount)) } else { Err(format!("{asked} questions are too many")) }
+    });
+    File::options().write(true).open(&table).unwrap().write_all_at(b"changed", 2 << 20).unwrap();
+    read_all(&file);
+    drop(file);
+}
+
+#[test]
 fn a_holder_asks_for_few_of_its_own_files_and_reads_its_later_changes() {
     let cluster = Cluster::start();
     let mount = Mount::start_with(&cluster.addresses(), &["--metrics", "127.0.0.1:0"]);
