@@ -1,8 +1,9 @@
 //! The parameters of a run.
 
+use crate::nodes::{FIRST, LAST};
 use crate::planted::Planted;
 use crate::rng::mix;
-use baton_core::protocol::{DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, LIMITS_BYTES};
+use baton_core::protocol::DELEGATES;
 
 /// The size of a disk that never gets full by itself.
 pub(crate) const ROOMY: u64 = 1 << 40;
@@ -41,7 +42,7 @@ pub struct Plan {
     pub roams: u64,
     /// Programs lock the home directory of the first mount, which can be delegated, in place of the root.
     pub locks_at_home: bool,
-    /// The version of the nodes' first build, if it has to be a later one.
+    /// The version of the nodes' first build.
     pub oldest_build: u32,
     pub planted: Option<Planted>,
     pub trace: bool,
@@ -51,6 +52,9 @@ impl Plan {
     pub fn new(seed: u64, size: Size) -> Plan {
         let draw = |salt, n| draw(seed, salt, n);
         let small = size == Size::Small;
+        // Before version 20, a fenced mount could read a removed file between two of the steps that free it. So the
+        // runs that begin with an old build are those whose files are freed in one step.
+        let (extents_at_once, oldest_build) = [(20, LAST), (40, LAST), (512, FIRST)][draw(10, 3) as usize];
         Plan {
             seed,
             nodes: if small { 3 } else { 3 + draw(1, 3) as usize },
@@ -61,14 +65,14 @@ impl Plan {
             think_us: [5_000, 30_000, 100_000][draw(5, 3) as usize],
             spread: draw(6, 2) == 0,
             away_after_us: [2_000_000, 5_000_000, 600_000_000][draw(7, 3) as usize],
-            extents_at_once: [20, 40, 512][draw(10, 3) as usize],
+            extents_at_once,
             disk: [300_000, 2_000_000, ROOMY][draw(8, 3) as usize],
             quiet_us: [200_000, 1_000_000, 5_000_000][draw(9, 3) as usize],
             guests: false,
             ahead: false,
             roams: [5, 25, 100][draw(11, 3) as usize],
             locks_at_home: false,
-            oldest_build: 0,
+            oldest_build,
             planted: None,
             trace: false,
         }
@@ -76,8 +80,7 @@ impl Plan {
 
     /// Returns this plan with mounts that work ahead.
     pub fn working_ahead(self) -> Plan {
-        let older = [DELEGATES, LIMITS_BYTES, DELEGATES_LOCKS].get(draw(self.seed, 12, 8) as usize);
-        let oldest_build = older.copied().unwrap_or(DELEGATES_LARGE);
+        let oldest_build = self.oldest_build.max(DELEGATES + draw(self.seed, 12, (LAST - DELEGATES).into()) as u32);
         let (think_us, locks_at_home) = (10_000 + self.think_us / 4, draw(self.seed, 13, 2) == 0);
         Plan { ahead: true, think_us, disk: ROOMY, locks_at_home, oldest_build, ..self }
     }

@@ -5,8 +5,8 @@ use baton_core::meta::{Key, Value};
 use baton_core::protocol::Speaks;
 
 /// The versions of the first and of the last build. All of them can list the services of a node.
-pub(super) const FIRST: u32 = 14;
-pub(super) const LAST: u32 = 20;
+pub(crate) const FIRST: u32 = 14;
+pub(crate) const LAST: u32 = 20;
 
 /// The build of a node. Each build also speaks the versions of all earlier ones.
 #[derive(Clone, Copy, Debug)]

@@ -20,6 +20,7 @@ mod storing;
 mod upgrades;
 mod writing;
 
+pub(crate) use build::{FIRST, LAST};
 pub(crate) use putting::For;
 pub(crate) use settled::Unsettled;
 
