@@ -155,7 +155,7 @@ fn readers_far_from_the_nodes_ask_for_few_of_their_bytes_and_see_changes() {
 fn random_reads_in_a_small_table_ask_few_questions_and_see_changes() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "db");
-    place.sh("head -c 4M /dev/urandom > table; baton put table $T/table");
+    place.sh("mkdir made; cd made; head -c 4M /dev/urandom > table; baton put . $T");
     let other = cluster.mount();
     let table = other.path("db/table");
     let read_all = |file: &File| {
