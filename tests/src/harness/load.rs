@@ -196,8 +196,8 @@ pub fn repeats(folder: &Path, lines: &str, stop: &AtomicBool, done: &AtomicU64) 
     }
 }
 
-/// Makes files with fsync, and lines in the log that others write too, until its mount is killed. The program keeps
-/// only its last `KEPT` files. Returns what it was promised.
+/// Makes files, and lines in the log that others write too, each with fsync, until its mount is killed. The program
+/// keeps only its last `KEPT` files. Returns what it was promised.
 pub fn until_killed(folder: &Path, writer: &str, killed: &AtomicBool) -> Promised {
     const KEPT: usize = 50;
     let mut promised = Promised { killed: true, ..Promised::default() };
@@ -213,9 +213,11 @@ pub fn until_killed(folder: &Path, writer: &str, killed: &AtomicBool) -> Promise
             promised.files.push_back((path.clone(), writer.to_owned(), number));
             let mut log = OpenOptions::new().append(true).create(true).open(folder.join("log"))?;
             log.write_all(format!("{line}\n").as_bytes())?;
+            log.sync_all()?;
             promised.lines.push(line);
             oldest.map_or(Ok(()), |(oldest, ..)| {
                 std::fs::remove_file(&oldest)?;
+                File::open(folder)?.sync_all()?;
                 promised.gone.push(oldest);
                 Ok(())
             })
