@@ -84,6 +84,14 @@ impl Net {
         self.cut_one_way(other, one);
     }
 
+    /// Lets nothing through to or from a place for a while. This takes one command at each end, so it keeps the time
+    /// better than several cuts do.
+    pub fn unplug_for(&self, place: usize, time: Duration) {
+        run(&self.hub, &format!("ip link set v{place} nomaster"));
+        std::thread::sleep(time);
+        run(&self.hub, &format!("ip link set v{place} master br0"));
+    }
+
     /// Ends all cuts.
     pub fn heal(&self) {
         for place in &self.places {

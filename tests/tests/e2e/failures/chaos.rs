@@ -172,9 +172,9 @@ impl Chaos {
             }
             Fault::CutMount => {
                 let mount = self.dice.below(2);
-                // TCP repeats a packet after 0.2, 0.6, 1.4 and 3 s.
-                let ms = [(300, 1_200), CUT_MS][mount];
-                self.cut_for(ms, |net| (0..NODES).for_each(|node| net.cut(A + mount, node)));
+                // TCP repeats a packet after 0.2, 0.6, 1.4 and 3 s. The last is too late for a mount with delegations.
+                let (from_ms, to_ms) = [(300, 1_000), CUT_MS][mount];
+                self.net.unplug_for(A + mount, self.dice.ms(from_ms, to_ms));
                 // Without a message between them, two cuts would be one that lasts too long.
                 std::fs::write(self.mounts[mount].path("heard"), "again").unwrap();
                 self.mounts[mount].sync();
@@ -224,12 +224,8 @@ impl Chaos {
     }
 
     fn cut_for_a_while(&mut self, cut: impl FnOnce(&Net)) {
-        self.cut_for(CUT_MS, cut);
-    }
-
-    fn cut_for(&mut self, (from_ms, to_ms): (usize, usize), cut: impl FnOnce(&Net)) {
         cut(&self.net);
-        self.wait(from_ms, to_ms);
+        self.wait(CUT_MS.0, CUT_MS.1);
         self.net.heal();
     }
 
