@@ -21,7 +21,7 @@
 //! `FORMAT_VERSION` is raised, and the new code only runs where the new version is in force. `FORMAT_OLDEST`
 //! stays, so that nodes can be updated one after the other; a later build raises it, when nobody should need the old
 //! rules any more. Until the first release, both may be raised together: there is no cluster yet that must be upgraded
-//! while it runs.
+//! while it runs. The simulator has its own number for the newest version (`LAST`), which is raised too.
 
 mod access;
 mod answer;
