@@ -345,6 +345,21 @@ fn a_fenced_mount_fails_what_may_have_happened_and_begins_anew() {
     assert_eq!(s.numbers(), [(1, 0)], "numbers begin anew with the session");
 }
 
+/// The leader may have asked about the file between the two sessions, and then frees it.
+#[test]
+fn an_answer_for_an_ended_session_opens_no_file() {
+    let mut s = Script::connected();
+    let open = s.call(Call::Open { ino: Ino(5), read: true, write: false, exec: false });
+    s.gone(1);
+    s.says(ToMount::Answer { id: 1, reply: Reply::Done(Answer::Attr(attr(5))), facts: Vec::new() });
+    assert_eq!(s.outcomes(), []);
+    s.welcome(2);
+    let asked = s.told();
+    let [ToNode::Ask { id, .. }] = asked[..] else { panic!("{asked:?}") };
+    s.says(ToMount::Answer { id, reply: Reply::Failed(Errno::ESTALE), facts: Vec::new() });
+    assert_eq!(s.outcomes(), [(open, Err(Errno::ESTALE))]);
+}
+
 #[test]
 fn the_answer_about_open_orphans_waits_for_earlier_opens() {
     let mut s = Script::connected();

@@ -124,10 +124,13 @@ impl Session {
     }
 
     /// Ends the session. Returns the calls whose commands may have happened or not.
+    ///
+    /// The next session asks all questions anew. An old answer could open a file that the leader is about to free.
     pub(super) fn end(&mut self) -> Vec<CallId> {
         self.id = None;
         self.stream.welcome = false;
         self.nonce = self.nonce.wrapping_mul(0x9E37_79B9_7F4A_7C15).wrapping_add(1);
+        self.questions.renumber();
         self.commands.give_up()
     }
 }

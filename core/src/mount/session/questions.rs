@@ -66,6 +66,14 @@ impl Questions {
         self.asked.retain(|_, asked| asked.question.call != call);
     }
 
+    /// Gives all questions new numbers, so that answers which are on their way do not count.
+    pub(super) fn renumber(&mut self) {
+        for asked in std::mem::take(&mut self.asked).into_values() {
+            self.last += 1;
+            self.asked.insert(self.last, asked);
+        }
+    }
+
     /// Returns all questions, to be sent again.
     pub(super) fn all_again(&mut self, now: u64) -> Vec<ToNode> {
         self.asked.iter_mut().map(|(id, asked)| asked.again(*id, now, RESEND_US)).collect()
