@@ -33,6 +33,7 @@ mod copies;
 mod delegations;
 mod field;
 pub mod keys;
+mod listed;
 mod ops;
 mod peer;
 mod raft;

@@ -3,6 +3,7 @@
 use crate::bad::{BadMessage, Why};
 use crate::copies::{read_objects, wire_objects};
 use crate::field::{Field, Message, at_most, messages, need};
+use crate::listed::{read_answer, wire_answer};
 use crate::ops::is_clusters_own;
 use crate::v1::{self, to_mount, to_node};
 use crate::{CLIENT_MAX, FORMAT_OLDEST, FORMAT_VERSION, MESSAGE_MAX, SPEAKS};
@@ -184,9 +185,7 @@ impl From<ToMount> for v1::ToMount {
                 let left = |(number, facts): (u64, _)| to_mount::Left { number, facts: Field::into_wire(facts) };
                 Is::Copies(to_mount::Copies { of: all.into_iter().map(left).collect() })
             }
-            ToMount::Answer { id, reply, facts } => {
-                Is::Answer(to_mount::Answered { id, reply: reply.into_wire(), facts: facts.into_wire() })
-            }
+            ToMount::Answer { id, reply, facts } => Is::Answer(wire_answer(id, reply, facts)),
             ToMount::Lease { sent, lasts, date, delegates } => {
                 Is::Lease(to_mount::Lease { sent, lasts, date: date.into_wire(), delegates })
             }
@@ -222,11 +221,7 @@ impl TryFrom<v1::ToMount> for ToMount {
                 let one = |left: to_mount::Left| Ok((left.number, need(left.facts, "copies.facts")?));
                 ToMount::Copies(all.of.into_iter().map(one).collect::<Result<_, BadMessage>>()?)
             }
-            Is::Answer(answered) => ToMount::Answer {
-                id: answered.id,
-                reply: need(answered.reply, "answer.reply")?,
-                facts: need(answered.facts, "answer.facts")?,
-            },
+            Is::Answer(answered) => read_answer(answered)?,
             Is::Lease(lease) => {
                 // Nodes of an older build send no date.
                 let date = if lease.date.is_some() { need(lease.date, "lease.date")? } else { Stamp::default() };

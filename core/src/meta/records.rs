@@ -149,8 +149,9 @@ impl<'s, S: Store + ?Sized> Recording<'s, S> {
     /// received with a name. So a lookup or a listing also returns the rights of the objects found. A read of file
     /// bytes returns the inode alone. So does a list of attributes, whose record has names that only root may see.
     pub fn facts(self, query: &Query) -> Vec<Fact> {
-        let mut facts: Vec<Fact> = Vec::new();
-        for record in self.read.into_inner() {
+        let read = self.read.into_inner();
+        let mut facts: Vec<Fact> = Vec::with_capacity(read.len());
+        for record in read {
             if let (Query::ReadDir(_), Some(name)) = (query, facts.last_mut())
                 && let Some(file) = listed_file(&name.record, &record)
             {
@@ -201,7 +202,10 @@ impl<S: Store + ?Sized> Store for Recording<'_, S> {
     fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
         let found = self.store.range(from, to, max)?;
         let record = Record::Range { from: from.clone(), to: to.clone(), max: max as u64, found: found.clone() };
-        self.read.borrow_mut().push(record);
+        let mut read = self.read.borrow_mut();
+        // A listing reads an entry and an inode for each name.
+        read.reserve(1 + 2 * found.len());
+        read.push(record);
         Ok(found)
     }
 }

@@ -27,7 +27,10 @@ impl Step for ReadDir {
         let mut places = txn.range(&from, &to, max + 1)?;
         let end = places.len() <= max;
         places.truncate(max);
-        let entries = places.into_iter().map(|place| self.entry(txn, place)).collect::<Run<_>>()?;
+        let mut entries = Vec::with_capacity(places.len());
+        for place in places {
+            entries.push(self.entry(txn, place)?);
+        }
         Ok(Answer::Listing { entries, end })
     }
 }
