@@ -113,7 +113,7 @@ impl Cache {
     pub(super) fn least_used(
         &self,
         most: usize,
-        is_old: impl Fn(u64) -> bool,
+        mut is_old: impl FnMut(u64) -> bool,
         is_in_use: impl Fn(&Object) -> bool,
         now: u64,
     ) -> Vec<Object> {

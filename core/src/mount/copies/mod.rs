@@ -61,6 +61,8 @@ pub(super) struct Copies {
     stats: Stats,
     /// The last listing brought copies of its page and its entries, so the next one may be longer than its page.
     lists_whole: bool,
+    /// The time before which no copy has gone unused for long. A search through all copies would find nothing.
+    unused_from: u64,
 }
 
 /// The room for copies.
@@ -248,12 +250,20 @@ impl Copies {
 
     /// Returns copies that the kernel knows nothing of, and that nobody used for a while. If the cache is nearly full,
     /// returns its least recently used eighth.
-    pub(super) fn unused(&self, is_in_use: impl Fn(&Object) -> bool, now: u64) -> Vec<Object> {
+    pub(super) fn unused(&mut self, is_in_use: impl Fn(&Object) -> bool, now: u64) -> Vec<Object> {
         let (patience, most) = match self.is_nearly_full() {
             true => (1, SWEPT_MAX.min(self.cache.count_records().div_ceil(8))),
+            false if now < self.unused_from => return Vec::new(),
             false => (UNUSED_US, SWEPT_MAX),
         };
-        self.cache.least_used(most, |used| used + patience <= now, is_in_use, now)
+        let mut oldest = now;
+        let is_old = |used| {
+            oldest = oldest.min(used);
+            used + patience <= now
+        };
+        let unused = self.cache.least_used(most, is_old, is_in_use, now);
+        self.unused_from = oldest + UNUSED_US;
+        unused
     }
 
     /// Gives copies back of the mount's own accord.
