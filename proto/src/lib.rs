@@ -21,7 +21,7 @@
 //! `FORMAT_VERSION` is raised, and the new code only runs where the new version is in force. `FORMAT_OLDEST`
 //! stays, so that nodes can be updated one after the other; a later build raises it, when nobody should need the old
 //! rules any more. Until the first release, both may be raised together: there is no cluster yet that must be upgraded
-//! while it runs. The simulator has its own number for the newest version (`LAST`), which is raised too.
+//! while it runs.
 
 mod access;
 mod answer;
@@ -62,7 +62,7 @@ pub mod v1 {
 
 /// The newest version that this build speaks. This number is raised when an older build could misunderstand a newer
 /// one, on the wire, in a log entry or in the state.
-pub const FORMAT_VERSION: u32 = 20;
+pub const FORMAT_VERSION: u32 = baton_core::protocol::NEWEST;
 
 /// The oldest version that this build speaks, and in which it can still write and apply entries.
 pub const FORMAT_OLDEST: u32 = 13;

@@ -10,7 +10,6 @@ mod version;
 pub use batch::{Batch, Item};
 pub use messages::{Parcel, Seat, ToPeer, TreeId, Walked, WhyOver};
 pub use version::{
-    DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, KNOWS_GUESTS, LIMITS_BYTES, Speaks, Unspoken, Written, all_spoken,
-    decode_batch, encode_batch,
+    DELEGATES, KNOWS_GUESTS, LIMITS_BYTES, NEWEST, Speaks, Unspoken, Written, all_spoken, decode_batch, encode_batch,
 };
-pub(crate) use version::{HIDES_REAPED, NAMES_SERVICES, UNNAMED, newest_of};
+pub(crate) use version::{DELEGATES_LARGE, DELEGATES_LOCKS, HIDES_REAPED, NAMES_SERVICES, UNNAMED, newest_of};

@@ -76,13 +76,16 @@ pub const DELEGATES: u32 = 16;
 pub const LIMITS_BYTES: u32 = 17;
 
 /// The first version in which a delegation covers the locks of its object.
-pub const DELEGATES_LOCKS: u32 = 18;
+pub(crate) const DELEGATES_LOCKS: u32 = 18;
 
 /// The first version in which a directory of any size can be delegated.
-pub const DELEGATES_LARGE: u32 = 19;
+pub(crate) const DELEGATES_LARGE: u32 = 19;
 
 /// The first version in which an orphan is gone for programs as soon as the first of its extents are freed.
 pub(crate) const HIDES_REAPED: u32 = 20;
+
+/// The newest version whose rules this build has.
+pub const NEWEST: u32 = HIDES_REAPED;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

@@ -6,7 +6,7 @@ use baton_core::protocol::Speaks;
 
 /// The versions of the first and of the last build. All of them can list the services of a node.
 pub(crate) const FIRST: u32 = 14;
-pub(crate) const LAST: u32 = 20;
+pub(crate) const LAST: u32 = baton_core::protocol::NEWEST;
 
 /// The build of a node. Each build also speaks the versions of all earlier ones.
 #[derive(Clone, Copy, Debug)]
