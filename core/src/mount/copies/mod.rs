@@ -61,7 +61,8 @@ pub(super) struct Copies {
     stats: Stats,
     /// The last listing brought copies of its page and its entries, so the next one may be longer than its page.
     lists_whole: bool,
-    /// The time before which no copy has gone unused for long. A search through all copies would find nothing.
+    /// The time of the next search for unused copies: when the oldest one that the last search saw is old enough. A copy
+    /// that was in use then may go back later than it could, by [`UNUSED_US`] at most.
     unused_from: u64,
 }
 
@@ -281,5 +282,27 @@ impl Copies {
         self.left.clear();
         self.lease.end();
         self.messages.say_empty();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    #[test]
+    fn copies_are_searched_only_when_one_can_have_gone_unused() {
+        let (mut copies, [first, second]) = (Copies::default(), [2, 3].map(|ino| Object::Whole(Ino(ino))));
+        copies.cache.insert(first.clone(), Held::new(10));
+        assert_eq!(copies.unused(|_| false, 20), []);
+        copies.cache.insert(second.clone(), Held::new(30));
+
+        let looked_at = Cell::new(false);
+        assert_eq!(copies.unused(|_| looked_at.replace(true), UNUSED_US + 9), []);
+        assert!(!looked_at.get());
+        for (object, used) in [(first, 10), (second, 30)] {
+            assert_eq!(copies.unused(|_| false, UNUSED_US + used), std::slice::from_ref(&object));
+            copies.cache.remove(&object);
+        }
     }
 }
