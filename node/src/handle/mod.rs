@@ -12,11 +12,12 @@ use baton_core::meta::locks::FileLock;
 use baton_core::meta::ops::BreakLocks;
 use baton_core::meta::{Answer, Key, Query, Value};
 use baton_core::node::{Conn, CopyRow, Input, Kept, Status, in_force};
-use baton_core::protocol::KNOWS_GUESTS;
+use baton_core::protocol::{KNOWS_GUESTS, LIMITS_BYTES};
 use baton_core::session::{Reply, ToMount};
 use baton_core::token::Row;
 use baton_core::types::{
-    AccessChange, AccessError, AccessOrder, Cred, Errno, Ino, MemberChange, Members, NodeId, Principal, SessionId,
+    AccessChange, AccessError, AccessOrder, Cred, Errno, Ino, Invite, MemberChange, Members, NodeId, Principal,
+    SessionId,
 };
 use baton_core::view::{Frozen, Reader};
 pub use conn::MountConn;
@@ -221,19 +222,22 @@ impl NodeHandle {
     }
 
     /// Fails unless this version is in force, or a later one.
-    pub(crate) fn is_in_force(&self, version: u32) -> Result<(), tonic::Status> {
+    fn is_in_force(&self, version: u32) -> Result<(), tonic::Status> {
         match self.reader.with_state(|state| in_force(state)) {
             Ok(Some(in_force)) if in_force >= version => Ok(()),
+            Ok(None) => Err(tonic::Status::unavailable("the cluster has not been formed yet; see `baton status`")),
             _ => Err(tonic::Status::unavailable("not all nodes are running with this version yet; see `baton status`")),
         }
     }
 
-    /// Changes the access list, and returns when this node has applied the change.
+    /// Changes the access list, and returns when this node has applied the change. The change waits for the version
+    /// that knows it, because a new cluster has no version until it is formed.
     pub(crate) async fn change_access(&self, change: AccessChange) -> Result<(), tonic::Status> {
         const AGAIN: Duration = Duration::from_millis(500);
+        let version = version_for(&change);
         let decided = async {
             loop {
-                while self.knows_guests().is_err() {
+                while self.is_in_force(version).is_err() {
                     tokio::time::sleep(AGAIN).await;
                 }
                 let order =
@@ -254,7 +258,7 @@ impl NodeHandle {
         match tokio::time::timeout(ORDER_WITHIN, decided).await {
             Ok(Ok(outcome)) => outcome.map_err(|why| tonic::Status::failed_precondition(why.to_string())),
             _ => self
-                .knows_guests()
+                .is_in_force(version)
                 .and(Err(tonic::Status::unavailable("no leader has answered within 10 s; see `baton status`"))),
         }
     }
@@ -293,5 +297,17 @@ impl NodeHandle {
     pub(crate) fn tell(&self, event: Event) {
         // A stopped node ignores events; a caller that waits for an answer sees its channel closed.
         let _stopped = self.events.send(event);
+    }
+}
+
+/// Returns the first version that knows this change of the access list.
+fn version_for(change: &AccessChange) -> u32 {
+    match change {
+        AccessChange::Invite(Invite { rights, .. }) | AccessChange::Set { rights, .. }
+            if rights.mebibytes.is_some() =>
+        {
+            LIMITS_BYTES
+        }
+        _ => KNOWS_GUESTS,
     }
 }

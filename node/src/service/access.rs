@@ -4,8 +4,7 @@ use super::door::Caller;
 use crate::handle::NodeHandle;
 use crate::run::Clock;
 use baton_core::meta::changes::path_of;
-use baton_core::protocol::LIMITS_BYTES;
-use baton_core::types::{AccessChange, AccessError, Guest, GuestId, Invite, Principal, PublicKey, Rights};
+use baton_core::types::{AccessChange, AccessError, Guest, GuestId, Principal, PublicKey, Rights};
 use baton_proto::Standing;
 use baton_proto::keys::{fingerprint, ticket_hash};
 use baton_proto::v1::{self, access_server::Access};
@@ -94,11 +93,6 @@ impl Access for AccessService {
                 return Err(Status::invalid_argument("only the cluster itself makes this change"));
             }
         };
-        if let AccessChange::Invite(Invite { rights, .. }) | AccessChange::Set { rights, .. } = &change
-            && rights.mebibytes.is_some()
-        {
-            self.node.is_in_force(LIMITS_BYTES)?;
-        }
         self.node.change_access(change).await?;
         tracing::warn!("an operator from {} {did}", caller.from);
         Ok(Response::new(Standing { rights: Rights::USUAL, cluster: self.cluster.clone() }.into()))

@@ -3,7 +3,7 @@
 use super::hostile::{Hostile, ino, write};
 use super::site::{SOON, Site};
 use baton_proto::connection::Credentials;
-use baton_tests::harness::{eventually, sh, try_sh};
+use baton_tests::harness::{Cluster, eventually, folder, sh, try_sh};
 
 #[test]
 fn one_of_many_machines_at_once_gets_in_with_an_invitation() {
@@ -17,6 +17,15 @@ fn one_of_many_machines_at_once_gets_in_with_an_invitation() {
     site.shell.sh(&format!("{}; baton ls --key key{winner} /", line(winner as u64)));
     site.shell.fails(&format!("baton ls --key key{}.new /", (winner + 1) % 6), 7, "baton invite");
     site.logged("a stranger", "was used already");
+}
+
+#[test]
+fn an_invitation_waits_until_a_new_cluster_is_formed() {
+    let mut site = Site::of(Cluster::plan(&[(); 3].map(|()| folder("node"))));
+    site.cluster.restart(1);
+    let mut invite = site.shell.begin("baton invite laptop --max-bytes 16M");
+    [2, 3].into_iter().for_each(|id| site.cluster.restart(id));
+    assert!(invite.wait_for_end(SOON).success(), "{}", invite.said());
 }
 
 #[test]
