@@ -42,7 +42,9 @@ pub fn sh(folder: &Path, lines: &str) -> String {
 pub fn sh_within(patience: Duration, folder: &Path, lines: &str) -> String {
     let outcome = run(patience, folder, lines).unwrap_or_else(|why| panic!("{why}"));
     let Outcome { code, out, err } = &outcome;
-    assert!(outcome.is_ok(), "in {}: {lines}\nended with {code:?}\n{out}{err}", folder.display());
+    // The reason comes first, because the summary of a failed run shows only the beginning.
+    let (why, folder) = (err.lines().last().unwrap_or_default(), folder.display());
+    assert!(outcome.is_ok(), "ended with {code:?}: {why}\nin {folder}: {lines}\n{out}{err}");
     outcome.out
 }
 
