@@ -203,8 +203,10 @@ impl<S: Store + ?Sized> Store for Recording<'_, S> {
         let found = self.store.range(from, to, max)?;
         let record = Record::Range { from: from.clone(), to: to.clone(), max: max as u64, found: found.clone() };
         let mut read = self.read.borrow_mut();
-        // A listing reads an entry and an inode for each name.
-        read.reserve(1 + 2 * found.len());
+        if matches!(from, Key::Listing(..)) {
+            // An entry and an inode are read next for each name.
+            read.reserve(1 + 2 * found.len());
+        }
         read.push(record);
         Ok(found)
     }

@@ -108,15 +108,16 @@ impl Cache {
         dir.into_iter().flat_map(Held::pages).filter_map(move |page| page.rest(from))
     }
 
-    /// Returns the objects of the least recently used copies that the kernel knows nothing of, and whose last use
-    /// `is_old`. A listed file counts as one of the `most`.
+    /// Returns the objects of the least recently used copies that the kernel knows nothing of, and that were not
+    /// used for `patience`. A listed file counts as one of the `most`. Also returns the time of the oldest use that was
+    /// looked at.
     pub(super) fn least_used(
         &self,
         most: usize,
-        mut is_old: impl FnMut(u64) -> bool,
+        patience: u64,
         is_in_use: impl Fn(&Object) -> bool,
         now: u64,
-    ) -> Vec<Object> {
+    ) -> (Vec<Object>, u64) {
         enum Unused<'c> {
             Copy(&'c Object),
             File(Ino),
@@ -125,7 +126,11 @@ impl Cache {
         let held = held.map(|(object, held)| (held.times.used, Unused::Copy(object)));
         let files = self.listed.unknown_to_kernel(now).filter(|(_, ino)| !is_in_use(&Object::Whole(*ino)));
         let files = files.map(|(used, ino)| (used, Unused::File(ino)));
-        let mut unused: Vec<_> = held.chain(files).filter(|(used, _)| is_old(*used)).collect();
+        let (mut unused, mut oldest) = (Vec::new(), now);
+        for (used, copy) in held.chain(files) {
+            oldest = oldest.min(used);
+            unused.extend((used + patience <= now).then_some((used, copy)));
+        }
         if unused.len() > most {
             unused.select_nth_unstable_by_key(most, |(used, _)| *used);
         }
@@ -136,7 +141,7 @@ impl Cache {
                 Unused::File(ino) => objects.extend(self.listed.objects(ino)),
             }
         }
-        objects
+        (objects, oldest)
     }
 }
 

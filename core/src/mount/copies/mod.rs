@@ -257,12 +257,7 @@ impl Copies {
             false if now < self.unused_from => return Vec::new(),
             false => (UNUSED_US, SWEPT_MAX),
         };
-        let mut oldest = now;
-        let is_old = |used| {
-            oldest = oldest.min(used);
-            used + patience <= now
-        };
-        let unused = self.cache.least_used(most, is_old, is_in_use, now);
+        let (unused, oldest) = self.cache.least_used(most, patience, is_in_use, now);
         self.unused_from = oldest + UNUSED_US;
         unused
     }
