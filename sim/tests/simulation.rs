@@ -75,8 +75,14 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
         total.add(&verdict.stats);
         assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
     }
-    for kind in ["change made ahead", "delegations recalled", "change lost with a session", "large directory asked for"]
-    {
+    for kind in [
+        "change made ahead",
+        "delegations recalled",
+        "delegations revoked",
+        "change after its revocation",
+        "change lost with a session",
+        "large directory asked for",
+    ] {
         assert!(total.faults[kind] > 0, "no {kind} in the sample: {:?}", total.faults);
     }
 }

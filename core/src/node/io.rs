@@ -211,6 +211,16 @@ pub enum Output {
         session: SessionId,
         last: u64,
     },
+    /// These delegations were revoked, because their holder was silent; for the log.
+    Revoked {
+        session: SessionId,
+        inos: Vec<Ino>,
+    },
+    /// A change that a mount made ahead has come after the revocation of this object, so its session ends; for the log.
+    CameTooLate {
+        session: SessionId,
+        ino: Ino,
+    },
     /// A change that a mount made ahead had another outcome here, so its session ends. This is a bug; for the log.
     Mispredicted {
         session: SessionId,

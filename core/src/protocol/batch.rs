@@ -3,7 +3,7 @@
 use crate::meta::Op;
 use crate::session::Command;
 use crate::types::{
-    AccessOrder, ClusterId, Errno, MemberChange, Members, NodeId, Owner, Principal, SessionId, SliceId, Stamp,
+    AccessOrder, ClusterId, Errno, Ino, MemberChange, Members, NodeId, Owner, Principal, SessionId, SliceId, Stamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -70,6 +70,13 @@ pub enum Item {
     },
     /// Ends the delegations of a session that is over, and whose lease on them is over too.
     Revoke(SessionId),
+    /// Ends these delegations of a session that is alive, and whose lease on them is over. Nothing happens if a later
+    /// command than `last` was applied, because the holder is back then.
+    RevokeSome {
+        session: SessionId,
+        last: u64,
+        inos: Vec<Ino>,
+    },
 }
 
 impl Item {

@@ -12,4 +12,6 @@ pub use messages::{Parcel, Seat, ToPeer, TreeId, Walked, WhyOver};
 pub use version::{
     DELEGATES, KNOWS_GUESTS, LIMITS_BYTES, NEWEST, Speaks, Unspoken, Written, all_spoken, decode_batch, encode_batch,
 };
-pub(crate) use version::{DELEGATES_LARGE, DELEGATES_LOCKS, HIDES_REAPED, NAMES_SERVICES, UNNAMED, newest_of};
+pub(crate) use version::{
+    DELEGATES_LARGE, DELEGATES_LOCKS, HIDES_REAPED, NAMES_SERVICES, REVOKES_SOME, UNNAMED, newest_of,
+};

@@ -84,8 +84,11 @@ pub(crate) const DELEGATES_LARGE: u32 = 19;
 /// The first version in which an orphan is gone for programs as soon as the first of its extents are freed.
 pub(crate) const HIDES_REAPED: u32 = 20;
 
+/// The first version in which a silent holder loses the delegations that others wait for, and keeps its session.
+pub(crate) const REVOKES_SOME: u32 = 21;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = HIDES_REAPED;
+pub const NEWEST: u32 = REVOKES_SOME;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

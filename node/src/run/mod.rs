@@ -255,6 +255,12 @@ impl Runner {
             Output::AccessChanged { request, outcome, .. } => self.callers.access_changed(request, outcome),
             Output::Refused { who, what } => audit::refused(audit::name(who, &self.machine.reader().access()), what),
             Output::SessionEnded { session, last } => tracing::debug!(%session, last, "a session has ended"),
+            Output::Revoked { session, inos } => {
+                tracing::info!(%session, objects = inos.len(), "a mount does not answer, and has lost delegations that others wait for");
+            }
+            Output::CameTooLate { session, ino } => {
+                tracing::warn!(%session, %ino, "a mount has changed an object that it had lost while it did not answer, so its session ends");
+            }
             Output::Mispredicted { session, what, reply } => {
                 tracing::error!(%session, what, ?reply, "a mount's change had another outcome here, so its session ends; please report this bug");
             }

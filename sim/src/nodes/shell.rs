@@ -85,6 +85,14 @@ impl Nodes {
             Output::SessionEnded { session, last } => {
                 _ = scene.evidence.journals.of(session).end.get_or_insert((scene.now, last))
             }
+            Output::Revoked { session, inos } => {
+                scene.count("delegations revoked");
+                scene.evidence.journals.of(session).revoked.extend(inos);
+            }
+            Output::CameTooLate { session, ino } => match scene.evidence.journals.of(session).revoked.contains(&ino) {
+                true => scene.count("change after its revocation"),
+                false => scene.fail(format!("session {session} has changed {ino} ahead, which it did not hold")),
+            },
             Output::Mispredicted { session, what, reply } => {
                 scene.fail(format!("session {session} has mispredicted a {what}: {reply:?}"))
             }

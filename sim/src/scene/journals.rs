@@ -8,7 +8,7 @@ use crate::check::{Act, History, Record, Saw};
 use baton_core::limits::DELEGATION_LEASE_US;
 use baton_core::meta::Op;
 use baton_core::session::Command;
-use baton_core::types::SessionId;
+use baton_core::types::{Ino, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
@@ -24,6 +24,8 @@ pub(crate) struct Journal {
     synced: usize,
     /// The number of changes in each command.
     commands: BTreeMap<u64, usize>,
+    /// The objects that the session has lost while it was alive.
+    pub(crate) revoked: BTreeSet<Ino>,
     /// The time at which the session ended, and its last command.
     pub(crate) end: Option<(u64, u64)>,
 }

@@ -19,10 +19,10 @@ const SWEEP_US: u64 = 200_000;
 
 impl Delegations {
     /// Closes the records if the lease is over. The kernel keeps answers until `copies_until`, which the lease must
-    /// cover too.
+    /// cover too. The nodes may have revoked any object by now, also one whose records are still on their way here.
     pub(crate) fn check_lease(&mut self, copies_until: u64, now: u64) {
         let is_over = now >= self.lease.until || copies_until > self.lease.until || self.durable == Durable::Op;
-        self.is_ending = !self.records.is_empty() && (self.is_ending || is_over);
+        self.is_ending = !self.are_none() && (self.is_ending || is_over);
         self.records.are_closed = self.is_ending || now < self.closed_until;
     }
 

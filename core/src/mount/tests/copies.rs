@@ -9,7 +9,7 @@ use crate::types::{Cookie, Object, Version};
 pub(super) const WHOLE: Object = Object::Whole(Ino(5));
 const RIGHTS: Object = Object::Rights(Ino(5));
 
-fn inode(kind: Kind, mode: u16) -> Inode {
+pub(super) fn inode(kind: Kind, mode: u16) -> Inode {
     let now = Stamp::default();
     Inode {
         kind,

@@ -237,6 +237,11 @@ impl Gate {
         self.holders.unblock(here).into_iter().for_each(|question| self.questions.wait(question));
     }
 
+    /// Returns the items that revoke delegations of silent holders.
+    pub(in crate::node) fn revocations(&mut self, here: &Here) -> Vec<Item> {
+        self.holders.revocations(here)
+    }
+
     /// Looks after the holders while this node leads. Returns the items to propose.
     pub(in crate::node) fn tick_holders(&mut self, here: &Here, out: &mut Outbox) -> Vec<Item> {
         self.holders.tick(here, out)

@@ -2,14 +2,15 @@
 //!
 //! ```text
 //!   B: stat X --> X is delegated to A --Reclaim--> A: journal, Return --applied--> B is answered
-//!                                          \--silent--> EndSession --its lease is over--> Revoke --^
+//!                                          \--silent, its lease is over--> RevokeSome --^
 //! ```
-//! A holder answers its programs by itself only under a lease, which it gets from the leader with the [`Terms`].
+//! A holder answers its programs by itself only under a lease, which it gets from the leader with the [`Terms`]. A silent
+//! holder loses only the objects that others wait for. Its session ends if a change of such an object comes later.
 //!
 //! Invariants:
 //! * a lease is given only from the latest state, and only to a session that is alive there;
-//! * delegations are revoked only when the session has ended and its lease is over. A new leader assumes that the last
-//!   one has just renewed every lease.
+//! * delegations are revoked only when their lease is over. A new leader assumes that the last one has just renewed
+//!   every lease. A holder whose lease was over returns everything, so nobody has to tell it what it has lost.
 
 use super::questions::{Asker, Question, WAITING_MAX};
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATION_LEASE_US, REPLICAS, ROOM_TO_WORK_AHEAD};
@@ -23,8 +24,9 @@ use crate::session::ToMount;
 use crate::types::{Ino, NodeId, SessionId, Space};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A holder that keeps others waiting loses its session after this much silence.
+/// A holder that keeps others waiting loses their objects after this much silence.
 const SILENT_US: u64 = 2_600_000;
+const _: () = assert!(SILENT_US > DELEGATION_LEASE_US);
 
 #[derive(Default)]
 pub(super) struct Holders {
@@ -38,13 +40,24 @@ struct Holder {
     /// The time of the last renewal, and the way by which it came.
     renewed: u64,
     way: Option<Asker>,
-    /// The objects that others wait for, and for how long the holder has been silent meanwhile.
+    /// The objects that others wait for, and for how long others have waited since the holder was last heard.
     wanted: BTreeSet<Ino>,
     silent: u64,
+    /// Whether the wanted objects were asked for since their revocation was last proposed.
+    was_asked: bool,
 }
 
 impl Holder {
-    fn reclaim(&self, session: SessionId, inos: Vec<Ino>, out: &mut Outbox) {
+    fn new(now: u64) -> Holder {
+        Holder { renewed: now, way: None, wanted: BTreeSet::new(), silent: 0, was_asked: false }
+    }
+
+    fn some_wanted(&self) -> Vec<Ino> {
+        self.wanted.iter().take(DELEGATED_AT_ONCE).copied().collect()
+    }
+
+    fn reclaim(&mut self, session: SessionId, inos: Vec<Ino>, out: &mut Outbox) {
+        self.was_asked = !inos.is_empty();
         match self.way.filter(|_| !inos.is_empty()) {
             Some(Asker::Mount { conn, .. }) => out.tell(conn, ToMount::Reclaim(inos)),
             Some(Asker::Peer(node, _)) => out.send(node, ToPeer::Reclaim { session, inos }),
@@ -65,7 +78,7 @@ impl Holder {
 
 impl Holders {
     fn of(&mut self, session: SessionId, now: u64) -> &mut Holder {
-        self.holders.entry(session).or_insert(Holder { renewed: now, way: None, wanted: BTreeSet::new(), silent: 0 })
+        self.holders.entry(session).or_insert_with(|| Holder::new(now))
     }
 
     /// Renews the lease of the session that asks.
@@ -99,7 +112,7 @@ impl Holders {
                 new.entry(session).or_default().push(ino);
             }
         }
-        new.into_iter().for_each(|(session, inos)| self.holders[&session].reclaim(session, inos, out));
+        new.into_iter().for_each(|(session, inos)| self.of(session, here.mono()).reclaim(session, inos, out));
     }
 
     /// Has a question wait until these objects were returned.
@@ -120,7 +133,23 @@ impl Holders {
         free.map(|(question, _)| question).collect()
     }
 
-    /// Repeats the requests to return objects. Returns the items that end silent sessions, and their delegations.
+    /// Returns the items that revoke what others want of silent holders. Only the first object has to wait for the
+    /// silence, so a walk through a holder's tree costs a commit for each directory, as with a holder that answers.
+    pub(super) fn revocations(&mut self, here: &Here) -> Vec<Item> {
+        let silent = self.holders.iter_mut().filter(|(_, holder)| holder.silent >= SILENT_US && holder.was_asked);
+        let revoke = |(&session, holder): (&SessionId, &mut Holder)| {
+            holder.was_asked = false;
+            let last = here.state.sessions().get(&session)?.last;
+            Some(match here.state.revokes_some() {
+                true => Item::RevokeSome { session, last, inos: holder.some_wanted() },
+                false => Item::EndSession(session),
+            })
+        };
+        silent.filter_map(revoke).collect()
+    }
+
+    /// Repeats the requests to return objects. Returns the items that end the sessions of holders without the rights,
+    /// and the delegations of sessions that are over.
     pub(super) fn tick(&mut self, here: &Here, out: &mut Outbox) -> Vec<Item> {
         let (now, mut items) = (here.mono(), Vec::new());
         // A pause of this node is no silence of a mount.
@@ -137,11 +166,14 @@ impl Holders {
                 }
                 continue;
             }
-            holder.reclaim(session, holder.wanted.iter().take(DELEGATED_AT_ONCE).copied().collect(), out);
-            holder.silent =
-                if holder.wanted.is_empty() || !holder.has_a_way(here) { 0 } else { holder.silent + passed };
-            if holder.silent >= SILENT_US || !holder.wanted.is_empty() && !here.state.may_work_ahead(session) {
+            holder.reclaim(session, holder.some_wanted(), out);
+            let is_awaited = !holder.wanted.is_empty();
+            if !holder.has_a_way(here) {
                 holder.silent = 0;
+            } else if is_awaited {
+                holder.silent += passed;
+            }
+            if is_awaited && !here.state.may_work_ahead(session) {
                 items.push(Item::EndSession(session));
             }
         }

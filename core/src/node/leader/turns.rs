@@ -12,7 +12,7 @@
 //! This helps only if commands wait here, and not in the log: see [`Ahead`].
 //!
 //! Invariants:
-//! * a session's commands stay in their order, and the session's end comes after them;
+//! * a session's commands stay in their order, and its end or a revocation keeps its place among them;
 //! * a session whose line is not empty is in `order` exactly once;
 //! * a turn takes [`TURN_BYTES`] at most, or one command. So a new command waits for one turn of each other session.
 
@@ -55,7 +55,9 @@ impl Turns {
                 }
                 line.push_back(item);
             }
-            Item::EndSession(session) => self.lines.get_mut(session).unwrap_or(&mut self.own).push_back(item),
+            Item::EndSession(session) | Item::RevokeSome { session, .. } => {
+                self.lines.get_mut(session).unwrap_or(&mut self.own).push_back(item)
+            }
             _ => self.own.push_back(item),
         }
     }
@@ -112,7 +114,11 @@ impl Entry {
 }
 
 fn weight_of(item: &Item) -> usize {
-    if let Item::Command { command, .. } = item { command.weight() } else { 128 }
+    match item {
+        Item::Command { command, .. } => command.weight(),
+        Item::RevokeSome { inos, .. } => 128 + 16 * inos.len(),
+        _ => 128,
+    }
 }
 
 /// Entries that a leader has proposed and that are not known to be committed. All commands share the log, so this part

@@ -95,11 +95,12 @@ impl Parts {
         }
     }
 
-    /// Queues the commands that need not wait at the gate any longer, if this node leads.
+    /// Queues the commands that need not wait at the gate any longer, and the revocations that are due, if this node
+    /// leads.
     pub(in crate::node) fn admit_waiting(&mut self, here: &Here, out: &mut Outbox) {
         let admitted = self.gate.admit_waiting(here, self.mounts.connected(), out);
         if let Some(leader) = &mut self.leader {
-            admitted.into_iter().for_each(|item| leader.push(item));
+            admitted.into_iter().chain(self.gate.revocations(here)).for_each(|item| leader.push(item));
         }
     }
 

@@ -4,9 +4,12 @@ use super::{Effect, State};
 use crate::limits::SESSION_WINDOW_BYTES;
 use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
-use crate::protocol::{DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, Item};
+use crate::node::io::Output;
+use crate::protocol::{DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, Item, REVOKES_SOME};
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::View;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 impl State {
     /// Whether the version in force knows delegations.
@@ -22,6 +25,11 @@ impl State {
     /// Whether the version in force delegates large directories.
     pub(in crate::node) fn delegates_large(&self) -> bool {
         self.in_force >= Some(DELEGATES_LARGE)
+    }
+
+    /// Whether the version in force revokes delegations of sessions that are alive.
+    pub(in crate::node) fn revokes_some(&self) -> bool {
+        self.in_force >= Some(REVOKES_SOME)
     }
 
     /// Whether the version in force knows an operation.
@@ -80,22 +88,51 @@ impl State {
         let Ok(Some(Value::Inode(inode))) = self.read().get(&Key::Inode(ino)) else { return None };
         is_crowded(&inode).then(|| Settle { ino }.into())
     }
-}
 
-/// Returns a delegated object that keeps a session's command from being applied.
-pub(super) fn in_the_way(view: &View, session: SessionId, op: &Op) -> Result<Option<Ino>, Fault> {
-    let held = match op {
-        Op::Forward(forward) => &forward.held[..],
-        op if op.is_about_delegations() || view.delegations.0.is_empty() => return Ok(None),
-        _ => &[],
-    };
-    for ino in op.plain().uses(view)? {
-        let is_free = view.delegations.holder(ino).is_none_or(|holder| holder == session && held.contains(&ino));
-        if !is_free && view.get(&Key::Inode(ino))?.is_some() {
-            return Ok(Some(ino));
+    /// Returns an object whose delegation keeps a session's command from being applied: the object is delegated and
+    /// the command does not expect that, or the other way round.
+    pub(super) fn in_the_way(&self, view: &View, session: SessionId, op: &Op) -> Result<Option<Ino>, Fault> {
+        let held = match op {
+            Op::Forward(forward) => &forward.held[..],
+            op if op.is_about_delegations() || view.delegations.0.is_empty() => return Ok(None),
+            _ => &[],
+        };
+        // The command was admitted without a recall of these objects, and others may have copies of a revoked one.
+        if self.revokes_some()
+            && let Some(revoked) = held.iter().find(|ino| view.delegations.holder(**ino) != Some(session))
+        {
+            return Ok(Some(*revoked));
+        }
+        for ino in op.plain().uses(view)? {
+            let is_free = view.delegations.holder(ino).is_none_or(|holder| holder == session && held.contains(&ino));
+            if !is_free && view.get(&Key::Inode(ino))?.is_some() {
+                return Ok(Some(ino));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Revokes these delegations, unless the holder's command after `last` was applied.
+    pub(super) fn revoke_some(&mut self, session: SessionId, last: u64, mut inos: Vec<Ino>) {
+        let is_silent = self.sessions.get(&session).is_some_and(|session| session.last == last);
+        let Some(mut held) = self.read().delegations.0.get(&session).filter(|_| is_silent).cloned() else { return };
+        inos.retain(|ino| Arc::make_mut(&mut held).remove(*ino));
+        if !inos.is_empty() {
+            self.keep(BTreeMap::from([(Key::Delegated(session), Some(Value::Delegated(held)))]));
+            self.does(Output::Revoked { session, inos });
         }
     }
-    Ok(None)
+
+    /// Returns the report of an operation that a mount has carried out ahead, and that has failed here.
+    pub(super) fn why_replay_failed(&self, session: SessionId, op: &Op, reply: Reply) -> Output {
+        let used = op.uses(&*self.read()).unwrap_or_default();
+        let mut not_held =
+            used.into_iter().chain(op.changes_locks_of()).filter(|ino| self.holder(*ino) != Some(session));
+        match not_held.next().filter(|_| self.revokes_some()) {
+            Some(ino) => Output::CameTooLate { session, ino },
+            None => Output::Mispredicted { session, what: op.name(), reply },
+        }
+    }
 }
 
 #[cfg(test)]

@@ -31,6 +31,7 @@ impl State {
             }
             Item::EndSession(session) => self.end_session(session),
             Item::Revoke(session) => self.keep(BTreeMap::from([(Key::Delegated(session), None)])),
+            Item::RevokeSome { session, last, inos } => self.revoke_some(session, last, inos),
             Item::Members { request, change } => self.change_members(request, &change),
             Item::DropSpare(id) => self.change_replicas(id, None, load, |members, info, rule| {
                 let spare = spare_replica(members, id, info, rule)?;
@@ -177,7 +178,7 @@ impl State {
         // The mount relies on these commands, and so do all its later ones.
         if matches!(op, Op::Replay(_) | Op::Return(_)) && reply != Reply::Done(Answer::Done) {
             if refused.or(deny).is_none() {
-                self.does(Output::Mispredicted { session: id, what: op.plain().name(), reply });
+                self.does(self.why_replay_failed(id, op.plain(), reply));
             }
             self.end_session(id);
             return Outcome::Gone;

@@ -1,6 +1,5 @@
 //! Runs operations, and keeps their changes.
 
-use super::delegations::in_the_way;
 use super::{Effect, State};
 use crate::meta::locks::WaitingLock;
 use crate::meta::{Answer, Content, Key, Op, Step, Stop, Store, Txn, Value, index_older_names};
@@ -25,7 +24,7 @@ impl State {
         (txn.session, txn.extents_at_once) = (session, self.extents_at_once);
         (txn.delegations, txn.delegates_locks) = (Some(&view.delegations), self.delegates_locks());
         txn.hides_reaped = self.in_force >= Some(HIDES_REAPED);
-        let mut outcome = match session.map_or(Ok(None), |session| in_the_way(&view, session, op)) {
+        let mut outcome = match session.map_or(Ok(None), |session| self.in_the_way(&view, session, op)) {
             Ok(Some(ino)) => return Reply::Done(Answer::Delegated(ino)),
             Ok(None) => op.run(&mut txn, cred),
             Err(fault) => Err(fault.into()),

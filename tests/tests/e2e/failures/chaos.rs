@@ -31,7 +31,7 @@ const VICTIM: usize = NODES + 2;
 const CUT_MS: (usize, usize) = (1_000, 6_000);
 
 /// The faults. None lasts so long that a mount loses its session, so programs see no error. That takes 10 s, or 2.6 s
-/// for a mount that is silent while others wait for its delegations.
+/// for a mount that is silent while others wait for its unsent changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     KillNode,

@@ -330,6 +330,35 @@ fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
 }
 
 #[test]
+fn a_frozen_holder_keeps_its_locks_and_the_changes_that_nobody_waits_for() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut locked = held_file(&cluster, &a, "locked", OFlags::empty());
+    locked.lock().and_then(|()| locked.sync_all()).unwrap();
+    let [unsent, _] = stop_nodes_and_write(&mut cluster, &a);
+    a.process().signal(Signal::STOP);
+    signal_all(&mut cluster, Signal::CONT);
+    let began = Instant::now();
+    let theirs = File::options().append(true).open(b.path("locked")).and_then(|mut theirs| {
+        theirs.write_all(b"b")?;
+        Ok(flock(&theirs, FlockOperation::NonBlockingLockExclusive))
+    });
+    println!("the other mount waited for {:?}", began.elapsed());
+    a.process().signal(Signal::CONT);
+    assert_eq!(theirs.unwrap(), Err(Errno::AGAIN));
+
+    unsent.sync_all().unwrap();
+    locked.write_all(b"a").unwrap();
+    assert_eq!(sh(b.dir(), "tr -d . < locked; tr -d . < file | wc -c"), "ba100000\n");
+    assert_eq!(sh(a.dir(), "tr -d . < locked"), "ba");
+    cluster.assert_sound();
+}
+
+#[test]
 fn disks_that_are_suddenly_full_lose_no_accepted_write() {
     let Some(disk) = SmallDisk::new(4_096) else { return };
     let cluster = Cluster::start_in(&["1", "2", "3"].map(|node| disk.path().join(node)));

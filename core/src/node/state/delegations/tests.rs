@@ -7,7 +7,6 @@ use crate::protocol::{Batch, Speaks, encode_batch};
 use crate::session::Command;
 use crate::types::{ClusterId, Cred, Kind, Name, Owner, Stamp};
 use raft::eraftpb::Entry;
-use std::sync::Arc;
 
 const HOLDER: SessionId = SessionId(1);
 const OTHER: SessionId = SessionId(2);
@@ -33,7 +32,7 @@ fn act(state: &mut State, session: SessionId, op: impl Into<Op>) -> Option<Reply
 /// Returns a state with two sessions and a delegated file. One operation frees a single extent.
 fn delegated() -> State {
     let mut state =
-        State::new(Arc::new(Memory::default()), (0, 0), Speaks { oldest: DELEGATES, newest: DELEGATES_LOCKS }, 1);
+        State::new(Arc::new(Memory::default()), (0, 0), Speaks { oldest: DELEGATES, newest: REVOKES_SOME }, 1);
     apply(&mut state, Item::Form { cluster: ClusterId(1), owner: Owner::ROOT });
     (1..=2).for_each(|nonce| apply(&mut state, Item::OpenSession { client: String::new(), nonce }));
     act(&mut state, HOLDER, Mknod { dir: Ino::ROOT, name: Name::first(), kind: Kind::File, mode: 0o644, rdev: 0 });
@@ -139,4 +138,43 @@ fn a_replayed_lock_that_is_not_granted_ends_the_session() {
     let (answer, outcome) = replay.carry_out(&mut txn, &Cred::ROOT).unwrap();
     assert_eq!(answer, Answer::Done);
     assert_eq!(act(&mut state, HOLDER, Replay { outcome, ..replay }), None);
+}
+
+/// Returns the item that revokes the file, as the leader proposes it now.
+fn revocation(state: &mut State) -> Item {
+    apply(state, Item::Raise(REVOKES_SOME));
+    Item::RevokeSome { session: HOLDER, last: state.sessions[&HOLDER].last, inos: vec![FILE] }
+}
+
+#[test]
+fn a_revocation_frees_the_object_and_leaves_the_holder_its_session_and_its_locks() {
+    let (mut state, done) = (delegated(), Some(Reply::Done(Answer::Done)));
+    assert_eq!(act(&mut state, HOLDER, lock(0)), done);
+    let revocation = revocation(&mut state);
+    apply(&mut state, revocation);
+    act(&mut state, OTHER, write(0));
+    assert_eq!(file(&state).size, 8_192);
+    assert!(matches!(act(&mut state, OTHER, lock(0)), Some(Reply::Done(Answer::LockedBy(Some(_))))));
+    assert_eq!(act(&mut state, HOLDER, Return { dirs: Vec::new(), others: vec![FILE] }), done);
+}
+
+#[test]
+fn a_change_that_comes_before_the_revocation_cancels_it() {
+    let mut state = delegated();
+    let (replay, revocation) = (predicted(&state, write(0)), revocation(&mut state));
+    act(&mut state, HOLDER, replay);
+    apply(&mut state, revocation);
+    assert_eq!((state.holder(FILE), file(&state).size), (Some(HOLDER), 8_192));
+}
+
+#[test]
+fn after_a_revocation_a_forwarded_change_is_refused_and_a_replay_ends_the_session() {
+    let mut state = delegated();
+    let (replay, revocation) = (predicted(&state, write(0)), revocation(&mut state));
+    apply(&mut state, revocation);
+    let forward = Forward { op: Box::new(write(0).into()), made: None, held: vec![FILE], found: Vec::new() };
+    assert_eq!(act(&mut state, HOLDER, forward), Some(Reply::Done(Answer::Delegated(FILE))));
+    assert_eq!(act(&mut state, HOLDER, replay), None);
+    assert_eq!(file(&state).size, 0);
+    assert!(state.effects.iter().any(|effect| matches!(effect, Effect::Do(Output::CameTooLate { ino: FILE, .. }))));
 }
