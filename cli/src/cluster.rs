@@ -12,7 +12,7 @@ use baton_core::mount::Patience;
 use baton_core::types::SessionId;
 use baton_fs_mount::fuse::{MountPoint, mount_points};
 use baton_fs_mount::tree::{Tree, TreePath, Why};
-use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions};
+use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves};
 use clap::Args;
 use std::ffi::{OsStr, OsString};
 use std::net::{SocketAddr, TcpStream};
@@ -101,8 +101,12 @@ impl Cluster {
         let patience = Patience { soft: true, ..Patience::default() };
         let client = Client::new(ClientOptions { client: name.clone(), patience });
         client.set_caching(Tree::CACHING);
-        let options =
-            GrpcOptions { addresses: addresses.clone(), credentials: credentials::mine(), cache_bytes: CACHE_BYTES };
+        let options = GrpcOptions {
+            addresses: addresses.clone(),
+            credentials: credentials::mine(),
+            cache_bytes: CACHE_BYTES,
+            moves: Moves::Later,
+        };
         let link = GrpcLink::start(&client, options).map_err(Failure::io("start the connection's thread"))?;
         let tree = Tree::new(client.clone());
         let connected = Connected { tree, at: Mutex::default(), addresses, name, mounts, client, link };

@@ -24,6 +24,6 @@ mod watch;
 
 pub use client::{Calls, Client, ClientOptions};
 pub use fence::end_session;
-pub use grpc::{GrpcLink, GrpcOptions};
+pub use grpc::{GrpcLink, GrpcOptions, Moves};
 pub use link::{Link, OnParts, OnPlaced};
 pub use watch::{NotWatched, Watch};

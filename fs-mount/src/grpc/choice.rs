@@ -16,6 +16,16 @@ const SELDOM: u64 = 6;
 /// The difference between two round trips from which one node counts as farther away than the other.
 const FAR: Duration = Duration::from_millis(10);
 
+/// The time at which a link leaves a working node for a better one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moves {
+    /// At its start, and later too. This suits a mount, because a later move costs it all its copies.
+    AtOnce,
+    /// After a few seconds, or when the leader changes. Most commands are over by then.
+    Later,
+    Never,
+}
+
 /// The addresses at which nodes may be found.
 pub(super) struct Known {
     /// The addresses that the mount was given when it began.
@@ -64,11 +74,16 @@ pub(super) fn another(known: &[String], next: &mut usize, left: Option<&str>) ->
 /// Later ones may wait for the mount's own work, and a busy mount that moved would lose all its copies.
 pub(super) async fn find_better(
     channel: Channel,
-    mut here: Duration,
-    address: &str,
+    (address, mut here): (&str, Duration),
+    moves: Moves,
     known: &Known,
     me: &Credentials,
 ) -> String {
+    if moves == Moves::AtOnce
+        && let Some(better) = better_than_follower(channel.clone(), address, me).await
+    {
+        return better;
+    }
     let mut led: Option<Option<u64>> = None;
     let mut looks = 0_u64;
     loop {
@@ -81,7 +96,8 @@ pub(super) async fn find_better(
         let better = if status.leader.is_none() {
             let others = known.all().into_iter().filter(|other| other != address);
             one_with_a_leader(others, status.node, me).await
-        } else if looks.is_multiple_of(SELDOM) || led.is_some_and(|led| led != status.leader) {
+        } else if moves != Moves::Never && (looks.is_multiple_of(SELDOM) || led.is_some_and(|led| led != status.leader))
+        {
             better_than(&status, here, address, me).await
         } else {
             None
@@ -115,6 +131,13 @@ async fn one_with_a_leader(addresses: impl Iterator<Item = String>, but: u64, me
         }
     }
     None
+}
+
+/// Returns a better node if this one is a follower. To leave the leader, a link needs more measurements of its distance.
+async fn better_than_follower(channel: Channel, address: &str, me: &Credentials) -> Option<String> {
+    let status = status_of(channel.clone()).await?;
+    status.leader.filter(|leader| *leader != status.node)?;
+    better_than(&status, way_to(channel).await?, address, me).await
 }
 
 async fn better_than(status: &v1::StatusReply, here: Duration, address: &str, me: &Credentials) -> Option<String> {

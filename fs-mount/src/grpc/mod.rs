@@ -17,6 +17,7 @@ use baton_core::types::{Ino, SliceId};
 use baton_proto::connection::{Credentials, is_socket};
 use bytes::Bytes;
 use choice::Known;
+pub use choice::Moves;
 use slices::{Bulk, Slices};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,6 +31,7 @@ pub struct GrpcOptions {
     pub credentials: Credentials,
     /// The most memory that the cache of slices may take.
     pub cache_bytes: u64,
+    pub moves: Moves,
 }
 
 pub struct GrpcLink {
@@ -52,7 +54,7 @@ impl GrpcLink {
         let stays = !options.credentials.is_operator() && options.addresses.iter().all(|address| is_socket(address));
         let me = if stays { Credentials::default() } else { options.credentials };
         let known = Arc::new(Known::new(options.addresses));
-        runtime.spawn(Connector { client: Arc::downgrade(client), line, bulk, known, me }.run());
+        runtime.spawn(Connector { client: Arc::downgrade(client), line, bulk, known, me, moves: options.moves }.run());
         Ok(link)
     }
 

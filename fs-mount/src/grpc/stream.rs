@@ -1,6 +1,6 @@
 //! The stream that carries commands, questions and answers between a mount and its node, in order.
 
-use super::choice::{Known, another, find_better};
+use super::choice::{Known, Moves, another, find_better};
 use super::slices::Bulk;
 use crate::client::Client;
 use crate::node::{connect, connect_lazily};
@@ -89,6 +89,7 @@ pub(super) struct Connector {
     /// Addresses of nodes: first those that the mount was given, then those that a node named.
     pub(super) known: Arc<Known>,
     pub(super) me: Credentials,
+    pub(super) moves: Moves,
 }
 
 impl Connector {
@@ -192,6 +193,11 @@ impl Connector {
         if let Some(standing) = Standing::found_in(&headers) {
             self.note(&client, address, standing);
         }
+        // Only the first stream ends at once for a better node, so two nodes cannot pass a mount to and fro.
+        let moves = match self.moves {
+            Moves::AtOnce if self.line.was_open.load(Ordering::SeqCst) => Moves::Later,
+            moves => moves,
+        };
         self.bulk.set(bulk);
         self.line.begin(outgoing);
         client.drive(Input::Linked);
@@ -200,7 +206,7 @@ impl Connector {
         // The search runs beside the stream, so that messages do not wait for a node that does not answer.
         let mut look = tokio::task::JoinSet::new();
         let (asked, here, known, me) = (channel.clone(), address.to_owned(), self.known.clone(), self.me.clone());
-        look.spawn(async move { find_better(asked, round_trip, &here, &known, &me).await });
+        look.spawn(async move { find_better(asked, (&here, round_trip), moves, &known, &me).await });
         loop {
             tokio::select! {
                 message = incoming.message() => match message {

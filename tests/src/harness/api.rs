@@ -6,7 +6,7 @@ use baton_core::meta::{Answer, Op};
 use baton_core::mount::{Call, Done, Patience};
 use baton_core::types::{Errno, Ino, Name};
 use baton_fs_mount::fuse::Who;
-use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions};
+use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl Api {
     pub fn connect(addresses: &str, max: usize) -> Result<Api, String> {
         let client = Client::new(ClientOptions { client: "api".into(), patience: Patience::default() });
         let addresses = addresses.split(',').map(str::to_owned).collect();
-        let options = GrpcOptions { addresses, credentials: operator(), cache_bytes: 1 << 20 };
+        let options = GrpcOptions { addresses, credentials: operator(), cache_bytes: 1 << 20, moves: Moves::Later };
         let link = GrpcLink::start(&client, options).map_err(|error| error.to_string())?;
         if !client.wait_ready(Duration::from_secs(15)) {
             return Err("no node can be reached".into());

@@ -239,9 +239,9 @@ impl Cluster {
         })
     }
 
-    /// Mounts the cluster with the nodes' addresses in this order. The mount begins with the first.
+    /// Mounts the cluster with the nodes' addresses in this order. The mount stays with the first while that works.
     pub fn mount_by(&self, order: &[u64]) -> Mount {
-        Mount::start(&order.iter().map(|id| self.address(*id)).collect::<Vec<_>>().join(","))
+        Mount::start_with(&order.iter().map(|id| self.address(*id)).collect::<Vec<_>>().join(","), &["-o", "stay"])
     }
 
     /// Returns the list of peers, as `baton node` takes it.

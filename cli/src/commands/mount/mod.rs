@@ -54,7 +54,8 @@ pub(crate) struct Mount {
     /// and waits on; wait=SECONDS (15) for the first answer; noexec; cache=SIZE (384M) of memory for names,
     /// attributes and data; secret=FILE, key=FILE, plaintext; durable=fsync|close|op: only fsync waits for the
     /// disks (the default, as on a local disk), or close too, or every change; parallel_writes:
-    /// writers to one file do not wait for each other (a program that maps a file while it writes to it may hang)
+    /// writers to one file do not wait for each other (a program that maps a file while it writes to it may hang); stay:
+    /// keep the first node while it works, and do not move to the leader or a nearer node
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<String>,
     /// Use this invitation from `baton invite` first. Later mounts find the key that it has admitted
@@ -76,7 +77,7 @@ pub(crate) struct Mount {
 
 impl Mount {
     pub(crate) fn run(self, keys: Told) -> Result<(), Failure> {
-        let Options { mount: options, patience, wait, keys: in_options, cache, durable } =
+        let Options { mount: options, patience, wait, keys: in_options, cache, durable, moves } =
             Options::parse(&self.options)?;
         let (named, mountpoint) = sorted(self.one, self.other)?;
         if self.background && !background::is_child() {
@@ -112,6 +113,7 @@ impl Mount {
             addresses: addresses.clone(),
             credentials: credentials::mine(),
             cache_bytes: cache as u64 / 3,
+            moves,
         };
         let link = GrpcLink::start(&client, grpc).map_err(Failure::io("start the connection's thread"))?;
         let serve_until_end = || {

@@ -4,6 +4,7 @@ use crate::commands::mebibytes;
 use crate::credentials::Told;
 use crate::failure::Failure;
 use baton_core::mount::{Caching, Durable, Patience};
+use baton_fs_mount::Moves;
 use baton_fs_mount::fuse::MountOptions;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,7 +32,7 @@ const IGNORED: [&str; 19] = [
     "default_permissions",
 ];
 const KNOWN: &str = "allow_other, nonempty, ro, rw, suid, nosuid, dev, nodev, exec, noexec, timeout=SECONDS, hard, soft, wait=SECONDS, \
-     cache=SIZE, durable=fsync|close|op, sync, parallel_writes, secret=FILE, key=FILE, plaintext";
+     cache=SIZE, durable=fsync|close|op, sync, parallel_writes, stay, secret=FILE, key=FILE, plaintext";
 
 /// The default of every mount. The commands about files do not work ahead.
 pub(crate) const DURABLE: Durable = Durable::Fsync;
@@ -46,6 +47,7 @@ pub(super) struct Options {
     /// The bytes of memory for caches: two thirds for names and attributes, and one for file data.
     pub(super) cache: usize,
     pub(super) durable: Durable,
+    pub(super) moves: Moves,
 }
 
 pub(crate) fn parse_durable(text: &str) -> Result<Durable, &'static str> {
@@ -74,7 +76,7 @@ impl Options {
     pub(super) fn parse(options: &[String]) -> Result<Options, Failure> {
         let (mut mount, mut patience, mut wait) = (MountOptions::default(), Patience::default(), 15);
         let (mut keys, mut cache) = (Told::default(), Caching::default().bytes / 2 * 3);
-        let mut durable = DURABLE;
+        let (mut durable, mut moves) = (DURABLE, Moves::AtOnce);
         for option in options.iter().map(|o| o.trim()).filter(|o| !o.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             let seconds = || match value.parse() {
@@ -85,6 +87,7 @@ impl Options {
                 ("allow_other", "") => mount.allow_other = true,
                 ("nonempty", "") => mount.nonempty = true,
                 ("parallel_writes", "") => mount.parallel_writes = true,
+                ("stay", "") => moves = Moves::Never,
                 ("ro" | "rw", "") => mount.read_only = name == "ro",
                 ("suid" | "nosuid", "") => mount.suid = name == "suid",
                 ("dev" | "nodev", "") => mount.dev = name == "dev",
@@ -107,6 +110,6 @@ impl Options {
                 _ => return Err(Failure::Usage(format!("-o {option}: no such option; there are {KNOWN}"))),
             }
         }
-        Ok(Options { mount, patience, wait: Duration::from_secs(wait), keys, cache, durable })
+        Ok(Options { mount, patience, wait: Duration::from_secs(wait), keys, cache, durable, moves })
     }
 }

@@ -3,7 +3,7 @@
 use baton_core::mount::Patience;
 use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::Tree;
-use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, end_session};
+use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves, end_session};
 use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, Net, Process, baton, catch, eventually, eventually_ok, folder, go_first, need_fuse,
     number_from_env, operator, sh, sized,
@@ -240,7 +240,12 @@ fn nothing_is_applied_any_more_in_a_session_that_somebody_ended() {
     let patience = Patience { lasts: 3_000_000, soft: true };
     let client = Client::new(ClientOptions { client: "killed".into(), patience });
     let addresses: Vec<String> = cluster.addresses().split(',').map(String::from).collect();
-    let options = GrpcOptions { addresses: addresses.clone(), credentials: operator(), cache_bytes: 1 << 20 };
+    let options = GrpcOptions {
+        addresses: addresses.clone(),
+        credentials: operator(),
+        cache_bytes: 1 << 20,
+        moves: Moves::Later,
+    };
     let _link = GrpcLink::start(&client, options).unwrap();
     assert!(client.wait_ready(SOON));
     let (tree, name) = (Tree::new(client.clone()), |name: &str| Name::new(name.as_bytes()).unwrap());

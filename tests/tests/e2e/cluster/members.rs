@@ -61,7 +61,7 @@ fn a_node_joins_under_load_takes_its_share_and_the_leader_leaves_for_good() {
     // The new node and one more have everything.
     let gone = cluster.ids().into_iter().find(|id| *id != new).unwrap();
     cluster.kill(gone);
-    let through = Mount::start(cluster.address(new));
+    let through = cluster.mount_by(&[new]);
     assert_kept(&promised, &through.path("load"));
 }
 
@@ -94,7 +94,7 @@ fn a_node_that_joins_full_disks_makes_room_on_them() {
     wait_for_all_replicas(&cluster);
     cluster.assert_sound();
     cluster.deep_check(&[]).expect("nothing wrong");
-    let through = Mount::start(cluster.address(new));
+    let through = cluster.mount_by(&[new]);
     for number in 0..=40 {
         let (path, bytes) = file(number);
         let path = through.path(path.file_name().unwrap().to_str().unwrap());
@@ -185,7 +185,7 @@ fn nobody_leaves_while_another_lacks_what_it_should_keep() {
     cluster.lead_from(&[1, 2]);
     let leader = cluster.leader();
     let (lost, leaves) = (3, 3 - leader);
-    let mount = Mount::start(cluster.address(leaves));
+    let mount = cluster.mount_by(&[leaves]);
     for file in 0..100_u8 {
         std::fs::write(mount.path(&format!("f{file}")), vec![file; 1 << 20]).unwrap();
     }

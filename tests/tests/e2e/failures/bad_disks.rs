@@ -84,7 +84,7 @@ fn slices_damaged_while_a_node_is_down_are_never_served_and_are_repaired() {
     cluster.restart(victim);
     cluster.leader();
     // This mount begins at the damaged node, and nothing is cached anywhere.
-    contents.assert_read(&Mount::start(cluster.address(victim)));
+    contents.assert_read(&cluster.mount_by(&[victim]));
     let said = cluster.process(victim).said();
     assert!(said.contains("torn by a crash, or damaged"), "the damage was not logged:\n{said}");
     contents.wait_repaired(cluster.data(victim));
@@ -97,7 +97,7 @@ fn slices_damaged_under_a_running_node_are_never_served_and_are_repaired() {
     let contents = Contents::write(&cluster.mount());
     let victim = cluster.leader();
     contents.damage(cluster.data(victim));
-    contents.assert_read(&Mount::start(cluster.address(victim)));
+    contents.assert_read(&cluster.mount_by(&[victim]));
     let said = cluster.process(victim).said();
     assert!(said.contains("is damaged"), "the damage was not logged:\n{said}");
     contents.wait_repaired(cluster.data(victim));
@@ -147,7 +147,7 @@ fn damaged_while_down(damage: impl FnOnce(&Path), must_say: &str) {
     let other = cluster.ids().into_iter().find(|id| *id != victim).unwrap();
     cluster.kill(other);
     cluster.leader();
-    let through = Mount::start(cluster.address(victim));
+    let through = cluster.mount_by(&[victim]);
     assert_eq!(sh(through.dir(), all), before);
     sh(mount.dir(), "echo on > on");
     assert_eq!(sh(through.dir(), "cat on"), "on\n");
@@ -295,7 +295,7 @@ fn bits_flipped_all_over_one_nodes_disk_are_never_served_and_are_repaired() {
         }
         sh(mount.dir(), &format!("echo {flip} > last; [ $(cat last) = {flip} ]"));
         if flip % 4 == 0 {
-            let through = Mount::start(cluster.address(victim));
+            let through = cluster.mount_by(&[victim]);
             contents.assert_read(&through);
             assert_eq!(sh(through.dir(), all), before, "after {flip} flips, the last {what}");
             rebuilt += usize::from(cluster.data(victim).join("damaged-1").exists());

@@ -22,7 +22,7 @@ fn a_removed_file_that_is_open_outlives_its_mounts_node_and_leaves_nothing_behin
     let b = cluster.mount();
     let inodes = cluster.status(cluster.leader()).inodes;
     for its_own_mount_removes_it in [true, false] {
-        // The mount begins once with the leader and once with another node, and may go to the leader before the kill.
+        // The mount works once with the leader, and once with another node.
         let leader = cluster.leader();
         let mut order = cluster.ids();
         order.sort_by_key(|id| (*id == leader) != its_own_mount_removes_it);
@@ -72,7 +72,7 @@ fn gap(cluster: &mut Cluster, signal: Signal) -> Duration {
     let leader = cluster.leader();
     let mut order = cluster.ids();
     order.sort_by_key(|id| *id == leader);
-    // A few seconds later the mount has gone to the leader by itself.
+    // On a busy machine, the first node may answer too late.
     let (mount, victim) = eventually("a mount works with a follower", Duration::from_secs(60), || {
         let mount = cluster.mount_by(&order);
         (cluster.node_of(&mount) == order[0]).then_some((mount, order[0]))
@@ -132,6 +132,23 @@ fn a_mount_whose_node_is_killed_is_elsewhere_within_a_second() {
 fn a_mount_whose_node_is_frozen_is_elsewhere_within_three_seconds() {
     go_first();
     shortest_gap_within(Duration::from_secs(3), Signal::STOP);
+}
+
+#[test]
+fn a_new_mount_goes_to_the_leader_at_once_unless_it_is_to_stay() {
+    /// The time after which a link looks for a better node in any case.
+    const LATER: Duration = Duration::from_secs(3);
+    let cluster = Cluster::start();
+    let follower = cluster.leader() % 3 + 1;
+    let (stays, since) = (cluster.mount_by(&[follower]), Instant::now());
+    let waits = until_once_within(LATER, |_| {
+        let (began, mount) = (Instant::now(), Mount::start(cluster.address(follower)));
+        eventually("it is with the leader", 10 * LATER, || (cluster.node_of(&mount) == cluster.leader()).then_some(()));
+        began.elapsed()
+    });
+    assert!(waits.iter().any(|wait| *wait < LATER), "{waits:?}");
+    std::thread::sleep((2 * LATER).saturating_sub(since.elapsed()));
+    assert_eq!(cluster.node_of(&stays), follower);
 }
 
 /// The leader is far away. The mount goes there first, by the order in which it was told of the nodes, and then to the

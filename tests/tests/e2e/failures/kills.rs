@@ -167,7 +167,7 @@ fn one_of_three(which: &str, pick: impl Fn(&Cluster) -> u64) {
     let other = cluster.ids().into_iter().find(|id| *id != victim).unwrap();
     cluster.kill(other);
     // This mount knows only the rebuilt node, so nothing comes from another one's cache.
-    let through = Mount::start(cluster.address(victim));
+    let through = cluster.mount_by(&[victim]);
     assert_kept(&promised, &through.path("load"));
     std::fs::write(through.path("load/after"), "written").unwrap();
     assert_eq!(std::fs::read(a.path("load/after")).unwrap(), b"written");

@@ -13,12 +13,12 @@ fn a_write_of_a_mebibyte_goes_over_a_way_that_takes_it_in_seconds() {
     let (first, second) = (cluster.way(1, 1), cluster.way(1, 2));
     let bytes: Vec<u8> = (0..1_u32 << 18).flat_map(|word| word.wrapping_mul(0x9E37_79B9).to_le_bytes()).collect();
     let began = Instant::now();
-    let writer = Mount::start(&first);
+    let writer = Mount::start_with(&first, &["-o", "stay"]);
     std::fs::write(writer.path("file"), &bytes).unwrap();
     writer.sync();
     writer.kill();
     let took = began.elapsed();
     assert!(took > Duration::from_secs(10), "the link is not slow: {took:?}");
     assert!(took < Duration::from_secs(60), "the transfer was restarted: {took:?}");
-    assert!(std::fs::read(Mount::start(&second).path("file")).unwrap() == bytes);
+    assert!(std::fs::read(Mount::start_with(&second, &["-o", "stay"]).path("file")).unwrap() == bytes);
 }

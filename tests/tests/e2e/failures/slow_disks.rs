@@ -23,10 +23,10 @@ fn data_that_a_nodes_own_disk_does_not_give_is_read_from_others() {
     let disk = HangingDisk::new();
     let mut cluster = Cluster::start_in(&[folder("node"), folder("node"), disk.path().join("node")]);
     cluster.lead_from(&[1, 2]);
-    let writer = Mount::start(cluster.address(1));
+    let writer = cluster.mount_by(&[1]);
     // The mount is told of this node alone, and has nothing cached. The mount finds the leader after some 3 s, so the
     // reading begins at once.
-    let reader = || Mount::start(cluster.address(3));
+    let reader = || cluster.mount_by(&[3]);
     for of in 0..3 {
         std::fs::write(writer.path(&format!("file-{of}")), contents(of, SIZE)).unwrap();
     }

@@ -3,7 +3,7 @@
 use baton_core::meta::ops::{Write, WriteAt, WriteData};
 use baton_core::mount::Call;
 use baton_core::types::Ino;
-use baton_tests::harness::{Api, Cluster, Mount, eventually, eventually_ok, sized};
+use baton_tests::harness::{Api, Cluster, eventually, eventually_ok, sized};
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -30,7 +30,7 @@ fn reads(path: &Path, bytes: &[u8]) {
 #[test]
 fn files_written_in_small_pieces_become_slices_though_the_leader_is_killed() {
     let mut cluster = Cluster::start();
-    let (a, b) = (Mount::start(cluster.address(1)), Mount::start(cluster.address(2)));
+    let (a, b) = (cluster.mount_by(&[1]), cluster.mount_by(&[2]));
     let (stream, table, log) = ("stream", "table", "log");
     let mut streamed = File::create(a.path(stream)).unwrap();
     let tabled = File::create(b.path(table)).unwrap();
@@ -70,7 +70,7 @@ fn files_written_in_small_pieces_become_slices_though_the_leader_is_killed() {
     });
     // New mounts have nothing cached.
     for node in 1..=3 {
-        let new = Mount::start(cluster.address(node));
+        let new = cluster.mount_by(&[node]);
         reads(&new.path(stream), &of_stream);
         reads(&new.path(table), &of_table);
         reads(&new.path(log), &of_log);

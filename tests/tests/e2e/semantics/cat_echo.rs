@@ -16,9 +16,8 @@ fn two() -> &'static Two {
     static TWO: OnceLock<Two> = OnceLock::new();
     TWO.get_or_init(|| {
         let cluster = Cluster::start();
-        let addresses: Vec<&str> = cluster.ids().into_iter().map(|id| cluster.address(id)).collect();
-        // Each begins at another node.
-        let (a, b) = (Mount::start(&addresses.join(",")), Mount::start(&[addresses[2], addresses[1]].join(",")));
+        // Each works with another node.
+        let (a, b) = (cluster.mount_by(&[1, 2, 3]), cluster.mount_by(&[3, 2]));
         Two { a, b, cluster }
     })
 }

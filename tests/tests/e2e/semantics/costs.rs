@@ -60,7 +60,7 @@ fn a_listing_with_all_attributes_costs_a_few_messages() {
     (0..FILES).for_each(|number| fs::write(place.here.join(format!("file {number}")), "text").unwrap());
     place.sh("baton put . $T");
     for node in 1..=3 {
-        let mount = Mount::start_with(cluster.address(node), &["--metrics", "127.0.0.1:0"]);
+        let mount = Mount::start_with(cluster.address(node), &["-o", "stay", "--metrics", "127.0.0.1:0"]);
         let sent =
             || sum_without(&mount.metrics(), "baton_mount_messages_sent_total", &["renew", "alive", "gave_back"]);
         let before = sent();

@@ -12,8 +12,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(240);
 
 fn two(cluster: &Cluster) -> (Mount, Mount) {
-    let addresses: Vec<&str> = cluster.ids().into_iter().map(|id| cluster.address(id)).collect();
-    (Mount::start(&addresses.join(",")), Mount::start(&[addresses[1], addresses[2]].join(",")))
+    (cluster.mount(), cluster.mount_by(&[2, 3]))
 }
 
 /// Starts a program that holds an `flock` until it is killed.
