@@ -27,6 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A holder that keeps others waiting loses their objects after this much silence.
 const SILENT_US: u64 = 2_600_000;
 const _: () = assert!(SILENT_US > DELEGATION_LEASE_US);
+/// The time after which a revocation counts as lost, and is proposed again.
+const REVOKE_AGAIN_US: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Holders {
@@ -43,21 +45,20 @@ struct Holder {
     /// The objects that others wait for, and for how long others have waited since the holder was last heard.
     wanted: BTreeSet<Ino>,
     silent: u64,
-    /// Whether the wanted objects were asked for since their revocation was last proposed.
-    was_asked: bool,
+    /// The time until which a revocation is not proposed again, unless the wanted objects change.
+    revoking_until: u64,
 }
 
 impl Holder {
     fn new(now: u64) -> Holder {
-        Holder { renewed: now, way: None, wanted: BTreeSet::new(), silent: 0, was_asked: false }
+        Holder { renewed: now, way: None, wanted: BTreeSet::new(), silent: 0, revoking_until: 0 }
     }
 
     fn some_wanted(&self) -> Vec<Ino> {
         self.wanted.iter().take(DELEGATED_AT_ONCE).copied().collect()
     }
 
-    fn reclaim(&mut self, session: SessionId, inos: Vec<Ino>, out: &mut Outbox) {
-        self.was_asked = !inos.is_empty();
+    fn reclaim(&self, session: SessionId, inos: Vec<Ino>, out: &mut Outbox) {
         match self.way.filter(|_| !inos.is_empty()) {
             Some(Asker::Mount { conn, .. }) => out.tell(conn, ToMount::Reclaim(inos)),
             Some(Asker::Peer(node, _)) => out.send(node, ToPeer::Reclaim { session, inos }),
@@ -112,7 +113,11 @@ impl Holders {
                 new.entry(session).or_default().push(ino);
             }
         }
-        new.into_iter().for_each(|(session, inos)| self.of(session, here.mono()).reclaim(session, inos, out));
+        for (session, inos) in new {
+            let holder = self.of(session, here.mono());
+            holder.revoking_until = 0;
+            holder.reclaim(session, inos, out);
+        }
     }
 
     /// Has a question wait until these objects were returned.
@@ -127,7 +132,11 @@ impl Holders {
     pub(super) fn unblock(&mut self, here: &Here) -> Vec<Question> {
         let delegations = &here.state.read().delegations;
         for (session, holder) in &mut self.holders {
+            let before = holder.wanted.len();
             holder.wanted.retain(|ino| delegations.holder(*ino) == Some(*session));
+            if holder.wanted.len() < before {
+                holder.revoking_until = 0;
+            }
         }
         let free = self.blocked.extract_if(.., |(_, ino)| delegations.holder(*ino).is_none());
         free.map(|(question, _)| question).collect()
@@ -136,16 +145,18 @@ impl Holders {
     /// Returns the items that revoke what others want of silent holders. Only the first object has to wait for the
     /// silence, so a walk through a holder's tree costs a commit for each directory, as with a holder that answers.
     pub(super) fn revocations(&mut self, here: &Here) -> Vec<Item> {
-        let silent = self.holders.iter_mut().filter(|(_, holder)| holder.silent >= SILENT_US && holder.was_asked);
+        let now = here.mono();
+        let is_due =
+            |holder: &Holder| holder.silent >= SILENT_US && !holder.wanted.is_empty() && now >= holder.revoking_until;
         let revoke = |(&session, holder): (&SessionId, &mut Holder)| {
-            holder.was_asked = false;
+            holder.revoking_until = now + REVOKE_AGAIN_US;
             let last = here.state.sessions().get(&session)?.last;
             Some(match here.state.revokes_some() {
                 true => Item::RevokeSome { session, last, inos: holder.some_wanted() },
                 false => Item::EndSession(session),
             })
         };
-        silent.filter_map(revoke).collect()
+        self.holders.iter_mut().filter(|(_, holder)| is_due(holder)).filter_map(revoke).collect()
     }
 
     /// Repeats the requests to return objects. Returns the items that end the sessions of holders without the rights,
