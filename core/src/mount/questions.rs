@@ -109,7 +109,7 @@ impl MountMachine {
         let (now, Some(Question { call, query, said, .. })) = (self.now, self.session.answered(id)) else { return };
         if let (RENEWAL, Reply::Done(Answer::Terms(terms))) = (call, &reply) {
             self.copies.is_heard(said);
-            return self.delegations.lease.came(*terms, now);
+            return self.delegations.terms_came(*terms, now);
         }
         if call == LOADING {
             self.delegations.page_came(reply, now);

@@ -31,10 +31,14 @@ impl Lease {
         is_due
     }
 
-    pub(crate) fn came(&mut self, terms: Terms, now: u64) {
+    /// Takes new terms. Returns whether the last lease was over by the cluster's date. The mount's own clock misses
+    /// that if it has stood still, as in a paused virtual machine.
+    pub(super) fn came(&mut self, terms: Terms, now: u64) -> bool {
+        let was_over = terms.date.as_nanos() - self.terms.date.as_nanos() > i128::from(self.terms.lasts) * 1_000;
         (self.until, self.is_asking) = (lease_end(self.asked, terms.lasts), false);
         self.terms = terms;
         self.began = terms.date.as_nanos() - i128::from(now) * 1_000;
+        was_over
     }
 
     fn date(&self, now: u64) -> i128 {

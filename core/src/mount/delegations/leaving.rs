@@ -2,8 +2,8 @@
 
 use super::Delegations;
 use crate::limits::DELEGATED_AT_ONCE;
-use crate::meta::Inode;
 use crate::meta::ops::Return;
+use crate::meta::{Inode, Terms};
 use crate::mount::io::Durable;
 use crate::mount::records::Delegated;
 use crate::types::{Ino, Kind};
@@ -24,6 +24,11 @@ impl Delegations {
         let is_over = now >= self.lease.until || copies_until > self.lease.until || self.durable == Durable::Op;
         self.is_ending = !self.are_none() && (self.is_ending || is_over);
         self.records.are_closed = self.is_ending || now < self.closed_until;
+    }
+
+    /// Renews the lease. After a gap, everything is returned.
+    pub(crate) fn terms_came(&mut self, terms: Terms, now: u64) {
+        self.is_ending |= self.lease.came(terms, now);
     }
 
     /// Neither uses nor returns anything until then, because the mount no longer knows what its kernel has.

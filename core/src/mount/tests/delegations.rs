@@ -4,6 +4,8 @@ use super::*;
 use crate::meta::ops::{Mkdir, Return};
 use crate::meta::{Key, Terms, Value};
 
+const DIR: Ino = Ino(100);
+
 impl Script {
     /// A mount whose first command removes a file, and whose second one reserves numbers.
     fn reserving() -> (Script, CallId) {
@@ -11,16 +13,41 @@ impl Script {
         s.mount.set_durable(Durable::Fsync);
         s.says(ToMount::Lease { sent: s.now, lasts: 1_000_000, date: TODAY, delegates: true });
         let call = s.unlink();
-        s.grant_terms();
+        s.grant_terms(0);
         assert_eq!(s.numbers(), [(2, 0)]);
         (s, call)
     }
 
-    fn grant_terms(&mut self) {
+    /// Answers the question for the terms, this many seconds after the first one.
+    fn grant_terms(&mut self, seconds: i64) {
         let question = |message| if let ToNode::Ask { id, .. } = message { Some(id) } else { None };
         let id = self.told().into_iter().find_map(question).expect("the mount asks for the terms");
-        let terms = Terms { lasts: 2_000_000, date: TODAY, has_rules: false, has_locks: true, has_large: true };
+        let date = Stamp { secs: TODAY.secs + seconds, ..TODAY };
+        let terms = Terms { lasts: 2_000_000, date, has_rules: false, has_locks: true, has_large: true };
         self.says(ToMount::Answer { id, reply: Reply::Done(Answer::Terms(terms)), facts: Vec::new() });
+    }
+
+    /// A mount whose third command makes a directory that is delegated from the start.
+    fn making_a_directory() -> Script {
+        let (mut s, _) = Script::reserving();
+        s.done(1);
+        s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::Reserved(DIR)))]));
+        s.call(Call::Do(Mkdir { dir: Ino::ROOT, name: Name::first(), mode: 0o755 }.into()));
+        assert_eq!(s.numbers(), [(3, 2)]);
+        s
+    }
+
+    fn directory_comes(&mut self) {
+        let records = vec![(Key::Inode(DIR), Some(Value::Inode(super::copies::inode(Kind::Directory, 0o777))))];
+        let records = postcard::to_stdvec(&records).unwrap().into();
+        let answer = Answer::Records { answer: Box::new(Answer::Attr(attr(DIR.0))), records };
+        self.says(ToMount::Replies(vec![(3, Reply::Done(answer))]));
+    }
+
+    fn returns_directory(&mut self) -> bool {
+        self.wait(10_000);
+        let returned = Op::from(Return { dirs: vec![DIR], others: Vec::new() });
+        self.mount.session.commands().ops().any(|op| *op == returned)
     }
 }
 
@@ -46,19 +73,20 @@ fn records_that_cannot_be_read_end_the_session() {
 /// The nodes may have revoked the directory while the reply was on its way.
 #[test]
 fn records_that_come_after_a_gap_in_the_lease_are_returned() {
-    let ((mut s, _), dir) = (Script::reserving(), Ino(100));
-    s.done(1);
-    s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::Reserved(dir)))]));
-    s.call(Call::Do(Mkdir { dir: Ino::ROOT, name: Name::first(), mode: 0o755 }.into()));
-    assert_eq!(s.numbers(), [(3, 2)]);
+    let mut s = Script::making_a_directory();
     s.wait(3_000_000);
-    s.grant_terms();
+    s.grant_terms(0);
+    s.directory_comes();
+    assert!(s.returns_directory());
+}
 
-    let records = vec![(Key::Inode(dir), Some(Value::Inode(super::copies::inode(Kind::Directory, 0o755))))];
-    let records = postcard::to_stdvec(&records).unwrap().into();
-    let answer = Answer::Records { answer: Box::new(Answer::Attr(attr(dir.0))), records };
-    s.says(ToMount::Replies(vec![(3, Reply::Done(answer))]));
-    s.wait(100_000);
-    let returned = Op::from(Return { dirs: vec![dir], others: Vec::new() });
-    assert!(s.mount.session.commands().ops().any(|op| *op == returned));
+#[test]
+fn a_mount_whose_clock_stood_still_finds_the_gap_in_its_lease_by_the_date() {
+    for (seconds, is_gap) in [(1, false), (3, true)] {
+        let mut s = Script::making_a_directory();
+        s.directory_comes();
+        s.wait(300_000);
+        s.grant_terms(seconds);
+        assert_eq!(s.returns_directory(), is_gap);
+    }
 }
