@@ -116,7 +116,7 @@ impl World {
         self.made(cred, Mknod { dir: Ino::ROOT, name: name(text), kind: Kind::File, mode, rdev: 0 })
     }
 
-    pub(super) fn dir_of(&mut self, cred: &Cred, dir: Ino, text: &str, mode: u16) -> Ino {
+    pub(crate) fn dir_of(&mut self, cred: &Cred, dir: Ino, text: &str, mode: u16) -> Ino {
         self.made(cred, Mkdir { dir, name: name(text), mode })
     }
 

@@ -100,6 +100,7 @@ impl Delegations {
         for ino in inos {
             self.leaving.remove(ino);
             self.loading.left(*ino);
+            self.parents.extend(self.records.inode(*ino).map(|inode| (*ino, inode.parent)));
         }
         let command = |inos: &[Ino]| {
             let (dirs, others) = inos.iter().partition(|ino| self.records.remove(**ino) == Some(Kind::Directory));
@@ -114,7 +115,8 @@ impl Delegations {
         let mut lost = BTreeSet::new();
         for mut ino in unsaved.iter().copied() {
             while lost.insert(ino) {
-                ino = self.records.inode(ino).map_or(Ino::ROOT, |inode| inode.parent);
+                let parent = self.records.inode(ino).map(|inode| &inode.parent).or(self.parents.get(&ino));
+                ino = parent.copied().unwrap_or(Ino::ROOT);
             }
         }
         lost.into_iter().for_each(|ino| self.losses.add(ino));
@@ -122,5 +124,27 @@ impl Delegations {
         *self = Delegations { durable, losses, closed_until, records, loading, ..Delegations::default() };
         self.loading.stop();
         self.records.clear()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::testing::World;
+    use crate::meta::{Key, Store};
+    use crate::mount::delegations::Report;
+    use crate::types::Cred;
+
+    #[test]
+    fn a_loss_is_reported_for_the_directories_above_though_their_return_was_under_way() {
+        let (mut world, mut delegations) = (World::new(), Delegations::default());
+        let top = world.dir_of(&Cred::ROOT, Ino::ROOT, "top", 0o755);
+        let sub = world.dir_of(&Cred::ROOT, top, "sub", 0o755);
+        let last = world.dir_of(&Cred::ROOT, sub, "last", 0o755);
+        let records = [top, sub, last].map(|ino| (Key::Inode(ino), world.store.get(&Key::Inode(ino)).unwrap()));
+        delegations.records.keep(records, 0);
+        delegations.leave(&[top, sub, last]);
+        delegations.end(&[last]);
+        assert!(delegations.losses.report(top, Report::Sync) && delegations.losses.report(top, Report::Publish));
     }
 }

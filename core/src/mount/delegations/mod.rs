@@ -66,6 +66,8 @@ pub(super) struct Delegations {
     /// The latest names in shared directories that referred to delegated or lost objects.
     hints: VecDeque<(Ino, Name, Ino)>,
     leaving: BTreeSet<Ino>,
+    /// The parent of each object whose return is not applied yet. The changes before a return can still be lost.
+    parents: BTreeMap<Ino, Ino>,
     /// Whether everything is being returned.
     is_ending: bool,
     /// The time until which the kernel may know things that the mount has lost track of.
@@ -245,6 +247,7 @@ impl Delegations {
                     self.give_up(file, now);
                 }
             }
+            Op::Return(back) => back.dirs.iter().chain(&back.others).for_each(|ino| _ = self.parents.remove(ino)),
             _ => {}
         }
     }
