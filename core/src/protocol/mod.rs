@@ -13,5 +13,6 @@ pub use version::{
     DELEGATES, KNOWS_GUESTS, LIMITS_BYTES, NEWEST, Speaks, Unspoken, Written, all_spoken, decode_batch, encode_batch,
 };
 pub(crate) use version::{
-    DELEGATES_LARGE, DELEGATES_LOCKS, HIDES_REAPED, NAMES_SERVICES, REVOKES_SOME, UNNAMED, newest_of,
+    DELEGATES_LARGE, DELEGATES_LOCKS, HIDES_REAPED, NAMES_SERVICES, REFUSES_AFTER_RETURN, REVOKES_SOME, UNNAMED,
+    newest_of,
 };

@@ -87,6 +87,9 @@ pub(crate) const HIDES_REAPED: u32 = 20;
 /// The first version in which a silent holder loses the delegations that others wait for, and keeps its session.
 pub(crate) const REVOKES_SOME: u32 = 21;
 
+/// The first version in which a restricted mount's command is not refused by the outdated mode of a delegated object.
+pub(crate) const REFUSES_AFTER_RETURN: u32 = 21;
+
 /// The newest version whose rules this build has.
 pub const NEWEST: u32 = REVOKES_SOME;
 

@@ -158,6 +158,11 @@ impl Gate {
             }
             (Err(Denied::Removed), _) => return,
             (Err(Denied::With(errno)), _) => {
+                let is_unsure =
+                    |ino: &Ino| errno == Errno::EACCES && here.state.is_refusal_unsure(*who, *ino, &mut out.load);
+                if let Some(ino) = query.subject().filter(is_unsure) {
+                    return self.holders.block(question, &[ino], here, out);
+                }
                 if errno != Errno::ESTALE {
                     out.push(Output::Refused { who: *who, what: query.name() });
                 }

@@ -6,11 +6,11 @@
 use super::State;
 use crate::limits::SESSION_WINDOW;
 use crate::meta::ops::{Write, WriteData};
-use crate::meta::{Key, Op, Query, Stop, Txn, Value};
+use crate::meta::{Answer, Key, Memory, Op, Query, Reply, Stop, Txn, Value};
 use crate::node::io::Output;
 use crate::node::load::Load;
-use crate::protocol::KNOWS_GUESTS;
-use crate::types::{AccessList, AccessOrder, Cred, Errno, Object, Principal, SessionId, Squash, Stamp};
+use crate::protocol::{KNOWS_GUESTS, REFUSES_AFTER_RETURN};
+use crate::types::{AccessList, AccessOrder, Cred, Errno, Ino, Object, Principal, SessionId, Squash, Stamp};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -89,6 +89,13 @@ impl State {
         may
     }
 
+    /// Whether a refusal has to wait for the return of this object, because its holder may have changed its mode or its
+    /// owner. Only objects that the principal may see count, so it can recall no others.
+    pub(in crate::node) fn is_refusal_unsure(&self, who: Principal, ino: Ino, load: &mut Load) -> bool {
+        self.holder(ino).is_some_and(|holder| self.access().owner(holder) != who)
+            && self.may_see(who, &Object::Whole(ino), load)
+    }
+
     /// Returns the number up to which a session's replies are dropped. A mount that acknowledges nothing would otherwise
     /// make its record grow on every node.
     pub(super) fn taken_for_acked(&self, session: SessionId, number: u64, acked: u64) -> u64 {
@@ -96,26 +103,34 @@ impl State {
         if acked < least && self.access().owner(session) != Principal::Operator { least } else { acked }
     }
 
-    /// Holds a command to the rights of its session. Returns the error with which the command is refused, if it is.
+    /// Holds a command to the rights of its session. Returns the reply if the command may not run.
     pub(super) fn confine(
         &mut self,
         session: SessionId,
         cred: &mut Cred,
         op: &mut Op,
         load: &mut Load,
-    ) -> Option<Errno> {
+    ) -> Option<Reply> {
         let who = self.read().access.owner(session);
-        match self.check(who, session, cred, op, load).err()? {
-            Stop::Errno(Errno::ESTALE) => Some(Errno::ESTALE),
+        let stop = self.check(who, session, cred, op, load).err()?;
+        if matches!(stop, Stop::Errno(Errno::EACCES)) && self.in_force >= Some(REFUSES_AFTER_RETURN) {
+            // Names are not looked up, because the answer must not show what they refer to.
+            let mut named = op.uses(&Memory::default()).unwrap_or_default().into_iter().chain(op.changes_locks_of());
+            if let Some(ino) = named.find(|ino| self.is_refusal_unsure(who, *ino, load)) {
+                return Some(Reply::Done(Answer::Delegated(ino)));
+            }
+        }
+        Some(Reply::Failed(match stop {
+            Stop::Errno(Errno::ESTALE) => Errno::ESTALE,
             Stop::Errno(errno) => {
                 self.does(Output::Refused { who, what: op.name() });
-                Some(errno)
+                errno
             }
             stop => {
                 self.stop(format!("the state store cannot be read: {stop:?}"));
-                Some(Errno::EIO)
+                Errno::EIO
             }
-        }
+        }))
     }
 
     fn check(

@@ -171,13 +171,14 @@ impl State {
         }
         *self.counts.entry(op.plain().name()).or_default() += 1;
         let refused = self.confine(id, &mut cred, &mut op, load);
-        let reply = match refused.or(deny).or_else(|| self.refuse_hoarding(id, &op)) {
-            Some(errno) => Reply::Failed(errno),
+        let is_allowed = refused.is_none();
+        let reply = match refused.or_else(|| deny.or_else(|| self.refuse_hoarding(id, &op)).map(Reply::Failed)) {
+            Some(refusal) => refusal,
             None => self.run((entry.stamp, Some(id)), &cred, &op, load),
         };
         // The mount relies on these commands, and so do all its later ones.
         if matches!(op, Op::Replay(_) | Op::Return(_)) && reply != Reply::Done(Answer::Done) {
-            if refused.or(deny).is_none() {
+            if is_allowed && deny.is_none() {
                 self.does(self.why_replay_failed(id, op.plain(), reply));
             }
             self.end_session(id);
@@ -189,7 +190,7 @@ impl State {
         }
         entry.touched.insert(id);
         // After commands that change only bytes, the kernel asks nothing. A refusal must bring no copies.
-        let is_asked_about = refused.is_none() && (!op.names().is_empty() || matches!(op, Op::SetAttr(_)));
+        let is_asked_about = is_allowed && (!op.names().is_empty() || matches!(op, Op::SetAttr(_)));
         Outcome::Applied { reply, is_asked_about }
     }
 

@@ -8,6 +8,8 @@ use baton_core::meta::{Answer, Op, Query};
 use baton_core::session::{Command, ToNode};
 use baton_core::types::{Cookie, Cred, Errno, Ino, SliceId};
 use baton_tests::harness::{eventually, is_root, sh, sh_within, skip, try_sh};
+use std::fs::{File, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use tonic::Code;
 
 /// Returns the commands that change or lock a file by its number.
@@ -161,6 +163,23 @@ fn a_squashed_mount_gains_nothing_by_claiming_other_users() {
         assert_eq!(eve.ask(Open { ino: roots, read: true, write: false, exec: false }), Err(Errno::EACCES));
         assert_eq!(eve.ask(read(bobs)).is_ok(), rights == "--no-root");
         site.logged(&format!("guest {guest}"), "ReadLayout");
+    }
+}
+
+#[test]
+fn a_squashed_mount_is_not_refused_by_a_mode_that_another_mount_has_just_changed() {
+    let site = Site::start(1);
+    let mount = site.cluster.mount();
+    let mut eve = Hostile::open(site.cluster.address(1), &site.guest("eve", "--as-user 4711:4711"), 1);
+    for round in 0..20 {
+        let path = mount.folder(&round.to_string()).join("file");
+        let (file, number) = (File::create(&path).unwrap(), ino(path));
+        let set_mode = |mode| file.set_permissions(Permissions::from_mode(mode)).unwrap();
+        set_mode(0o600);
+        file.sync_all().unwrap();
+        // The holder sends the first change at once, and keeps the second one for a moment.
+        [0o400, 0o666].into_iter().for_each(set_mode);
+        if round % 2 == 0 { eve.ask(read(number)) } else { eve.act(write(number)) }.unwrap();
     }
 }
 

@@ -3,9 +3,9 @@ use crate::meta::locks::LockKind;
 use crate::meta::ops::*;
 use crate::meta::{Inode, Memory, Txn, delegation};
 use crate::node::load::Load;
-use crate::protocol::{Batch, Speaks, encode_batch};
+use crate::protocol::{Batch, REFUSES_AFTER_RETURN, Speaks, encode_batch};
 use crate::session::Command;
-use crate::types::{ClusterId, Cred, Kind, Name, Owner, Stamp};
+use crate::types::{ClusterId, Cred, Kind, Name, Owner, Principal, Stamp};
 use raft::eraftpb::Entry;
 
 const HOLDER: SessionId = SessionId(1);
@@ -177,4 +177,16 @@ fn after_a_revocation_a_forwarded_change_is_refused_and_a_replay_ends_the_sessio
     assert_eq!(act(&mut state, HOLDER, replay), None);
     assert_eq!(file(&state).size, 0);
     assert!(state.effects.iter().any(|effect| matches!(effect, Effect::Do(Output::CameTooLate { ino: FILE, .. }))));
+}
+
+#[test]
+fn a_restricted_session_is_refused_only_after_the_return() {
+    let (mut state, user) = (delegated(), SessionId(3));
+    let who = Principal::User { uid: 1_000, gid: 1_000 };
+    apply(&mut state, Item::OpenSessionOf { who, client: String::new(), nonce: 3 });
+    assert_eq!(act(&mut state, user, write(0)), Some(Reply::Failed(Errno::EACCES)), "the rule of older versions");
+    apply(&mut state, Item::Raise(REFUSES_AFTER_RETURN));
+    assert_eq!(act(&mut state, user, write(0)), Some(Reply::Done(Answer::Delegated(FILE))));
+    act(&mut state, HOLDER, Return { dirs: Vec::new(), others: vec![FILE] });
+    assert_eq!(act(&mut state, user, write(0)), Some(Reply::Failed(Errno::EACCES)));
 }
