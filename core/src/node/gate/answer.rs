@@ -158,9 +158,9 @@ impl Gate {
             }
             (Err(Denied::Removed), _) => return,
             (Err(Denied::With(errno)), _) => {
-                let is_unsure =
-                    |ino: &Ino| errno == Errno::EACCES && here.state.is_refusal_unsure(*who, *ino, &mut out.load);
-                if let Some(ino) = query.subject().filter(is_unsure) {
+                if errno == Errno::EACCES
+                    && let Some(ino) = here.state.refusal_waits_for(*who, query.subject().as_slice(), &mut out.load)
+                {
                     return self.holders.block(question, &[ino], here, out);
                 }
                 if errno != Errno::ESTALE {

@@ -89,11 +89,13 @@ impl State {
         may
     }
 
-    /// Whether a refusal has to wait for the return of this object, because its holder may have changed its mode or its
-    /// owner. Only objects that the principal may see count, so it can recall no others.
-    pub(in crate::node) fn is_refusal_unsure(&self, who: Principal, ino: Ino, load: &mut Load) -> bool {
-        self.holder(ino).is_some_and(|holder| self.access().owner(holder) != who)
-            && self.may_see(who, &Object::Whole(ino), load)
+    /// Returns one of a refused request's objects whose holder may have changed its mode or its owner. The refusal has to
+    /// wait for its return. A request that names anything out of reach is refused at once, and recalls nothing.
+    pub(in crate::node) fn refusal_waits_for(&self, who: Principal, named: &[Ino], load: &mut Load) -> Option<Ino> {
+        let is_held_by_others =
+            |ino: &&Ino| self.holder(**ino).is_some_and(|holder| self.access().owner(holder) != who);
+        let delegated = named.iter().find(is_held_by_others)?;
+        named.iter().all(|ino| self.may_see(who, &Object::Whole(*ino), load)).then_some(*delegated)
     }
 
     /// Returns the number up to which a session's replies are dropped. A mount that acknowledges nothing would otherwise
@@ -115,8 +117,9 @@ impl State {
         let stop = self.check(who, session, cred, op, load).err()?;
         if matches!(stop, Stop::Errno(Errno::EACCES)) && self.in_force >= Some(REFUSES_AFTER_RETURN) {
             // Names are not looked up, because the answer must not show what they refer to.
-            let mut named = op.uses(&Memory::default()).unwrap_or_default().into_iter().chain(op.changes_locks_of());
-            if let Some(ino) = named.find(|ino| self.is_refusal_unsure(who, *ino, load)) {
+            let mut named = op.uses(&Memory::default()).unwrap_or_default();
+            named.extend(op.changes_locks_of());
+            if let Some(ino) = self.refusal_waits_for(who, &named, load) {
                 return Some(Reply::Done(Answer::Delegated(ino)));
             }
         }
