@@ -30,6 +30,8 @@ pub(super) struct Waiting {
     /// How many of the tokens the command has, and whether the next one was requested.
     pub(super) has: usize,
     pub(super) wants: bool,
+    /// The last of the copies that were recalled for a delegation.
+    pub(super) awaits: Option<Object>,
 }
 
 /// How far a waiting command has come.
@@ -46,7 +48,7 @@ pub(super) enum Stage {
 
 impl Waiting {
     pub(super) fn new(command: Command, deny: Option<Errno>, since: u64, stage: Stage) -> Waiting {
-        Waiting { command, deny, since, stage, objects: None, tokens: Vec::new(), has: 0, wants: false }
+        Waiting { command, deny, since, stage, objects: None, tokens: Vec::new(), has: 0, wants: false, awaits: None }
     }
 
     /// Begins anew in another tree. Other nodes admitted their commands under the tokens of the last one.

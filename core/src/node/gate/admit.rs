@@ -191,14 +191,22 @@ impl Gate {
             }
         }
         let Some(objects) = &waiting.objects else { return true };
+        let by = connected.get(&session).copied();
+        // A delegation may concern thousands of copies. Going through them in every step would delay their return.
+        if waiting.awaits.as_ref().is_some_and(|last| self.copies.is_coming_back(last, by, now)) {
+            return false;
+        }
         if self.single_out(&waiting.command.op, objects, here).is_err() {
             out.stop("the state store cannot be read");
             return false;
         }
-        let by = connected.get(&session).copied();
         let delegated = waiting.command.op.delegates();
         let asked = match delegated {
-            Some(inos) => self.copies.ask_back(&self.copies.given_to_others(inos, by), by, now),
+            Some(inos) => {
+                let given = self.copies.given_to_others(inos, by);
+                waiting.awaits = given.last().cloned();
+                self.copies.ask_back(&given, by, now)
+            }
             None => self.copies.ask_back(objects, by, now),
         };
         // Copies of departed mounts, or names that are gone, may have filled the last round of recalls.

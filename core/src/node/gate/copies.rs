@@ -351,6 +351,12 @@ impl Copies {
             || !self.given_to_others(inos, than).is_empty()
     }
 
+    /// Whether another mount still uses a copy of this object that was asked back.
+    pub(super) fn is_coming_back(&self, object: &Object, than: Option<Conn>, now: u64) -> bool {
+        let mut others = self.holders(object).filter(|(conn, _)| Some(*conn) != than);
+        others.any(|(conn, given)| given.asked_back.is_some() && !self.has_nothing(conn, now))
+    }
+
     /// Removes from the object's list the mounts whose copies are no longer valid.
     fn forget_who_has_nothing(&mut self, object: &Object, now: u64) {
         let holders = self.holders(object).map(|(conn, _)| conn);
