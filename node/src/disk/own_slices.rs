@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 
 /// Threads for slices, and for other work that waits for a disk.
 pub const BULK_THREADS: usize = 48;
-/// The most reads in flight at once, and the most writes and deletions. The limits are high enough to keep a disk busy,
+/// The most reads in flight at once, and the most writes. The limits are high enough to keep a disk busy,
 /// and low enough that a hanging disk leaves some threads for other work.
 const READS_MAX: usize = 16;
 const WRITES_MAX: usize = 16;
@@ -42,6 +42,8 @@ pub(crate) struct OwnSlices {
     bulk: tokio::runtime::Handle,
     reads: Permits,
     writes: Permits,
+    /// Deletions run one at a time. The file system locks a segment for each, and the other threads would spin meanwhile.
+    deletions: Permits,
     /// The time at which a reader last gave up waiting for the disk.
     late: Mutex<Option<Instant>>,
     /// The time at which the disk last answered any request. A busy disk still answers, a hanging one does not.
@@ -60,6 +62,7 @@ impl OwnSlices {
             bulk,
             reads: permits(READS_MAX),
             writes: permits(WRITES_MAX),
+            deletions: permits(1),
             late: Mutex::default(),
             answered,
         }
@@ -119,7 +122,7 @@ impl OwnSlices {
 
     /// Deletes slices. Waits for a permit without a time limit, because nobody would repeat the request.
     pub(crate) async fn delete(&self, ids: Vec<SliceId>) {
-        let Ok(permit) = self.writes.clone().acquire_owned().await else { return };
+        let Ok(permit) = self.deletions.clone().acquire_owned().await else { return };
         let store = self.store.clone();
         let delete = move || {
             let _permit = permit;
