@@ -10,7 +10,10 @@
 //! mount may act as has the permission, because the mount could claim that user anyway. An owner has every permission,
 //! as in NFS: an owner could change the mode.
 //!
-//! Invariant: the check and the operation run over the same state.
+//! Invariants:
+//! * the check and the operation run over the same state;
+//! * a holder of [delegations](super::delegation) cannot be ahead of a refusal. It waits for the log when it moves or
+//!   links an object that others may know, and a refusal by a delegated object's mode waits for the return.
 
 use super::access::{EXEC, READ, WRITE};
 use super::ops::{ListRules, Lookup, LookupName};
@@ -84,6 +87,29 @@ impl<S: Store + ?Sized> Txn<'_, S> {
         self.may_use(rights, object.ino(), if matches!(object, Object::Entry(..)) { EXEC } else { REACH })
     }
 
+    /// Returns the objects that a mount may see, and whose modes decide about its use of an object: the object itself if
+    /// it is within reach, or else the highest closed directory above each of its names. Returns none for an object
+    /// outside the mount's root.
+    pub fn gates_of(&self, rights: &Rights, ino: Ino) -> Run<Vec<Ino>> {
+        if self.may_use(rights, ino, REACH).is_ok() {
+            return Ok(vec![ino]);
+        }
+        let (mut gates, mut left) = (Vec::new(), REACH_DIRECTORIES_MAX);
+        self.any_directory_of(ino, &self.inode(ino)?, |mut dir| {
+            let mut closed = None;
+            while let Some(inode) = self.step_up(dir, &mut left)? {
+                closed = Some(dir).filter(|_| !anybody_may(rights.squash, &inode, EXEC)).or(closed);
+                if dir == rights.root || dir == Ino::ROOT {
+                    gates.extend(closed.filter(|_| dir == rights.root));
+                    break;
+                }
+                dir = inode.parent;
+            }
+            Ok(false)
+        })?;
+        Ok(gates)
+    }
+
     fn may_use(&self, rights: &Rights, ino: Ino, want: u16) -> Run<()> {
         if rights.reads_all() {
             return Ok(());
@@ -94,17 +120,22 @@ impl<S: Store + ?Sized> Txn<'_, S> {
         if may { Ok(()) } else { Err(Errno::EACCES.into()) }
     }
 
-    /// Whether one of an object's names is within reach. For an object without names, the last name counts.
+    /// Whether one of an object's names is within reach.
     fn reaches(&self, rights: &Rights, ino: Ino, inode: &Inode) -> Run<bool> {
         let mut left = REACH_DIRECTORIES_MAX;
-        if (inode.place != Cookie::NONE || inode.nlink == 0) && self.leads_to_root(rights, inode.parent, &mut left)? {
+        self.any_directory_of(ino, inode, |dir| self.leads_to_root(rights, dir, &mut left))
+    }
+
+    /// Whether the directory of one of an object's names passes a test. For an object without names, the last name counts.
+    fn any_directory_of(&self, ino: Ino, inode: &Inode, mut passes: impl FnMut(Ino) -> Run<bool>) -> Run<bool> {
+        if (inode.place != Cookie::NONE || inode.nlink == 0) && passes(inode.parent)? {
             return Ok(true);
         }
         if inode.kind != Kind::Directory {
             let (from, to) = (Key::OlderName(ino, Ino(0), Cookie(0)), Key::OlderName(ino, Ino(u64::MAX), Cookie(0)));
             for (key, _) in self.range(&from, &to, REACH_NAMES_MAX)? {
                 if let Key::OlderName(_, dir, _) = key
-                    && self.leads_to_root(rights, dir, &mut left)?
+                    && passes(dir)?
                 {
                     return Ok(true);
                 }
@@ -114,22 +145,24 @@ impl<S: Store + ?Sized> Txn<'_, S> {
     }
 
     fn leads_to_root(&self, rights: &Rights, mut dir: Ino, left: &mut usize) -> Run<bool> {
-        while *left > 0 {
-            *left -= 1;
-            let inode = match self.inode(dir) {
-                // An orphan's directory may be gone.
-                Err(Stop::Errno(Errno::ESTALE)) => break,
-                inode => inode?,
-            };
-            if !anybody_may(rights.squash, &inode, EXEC) {
-                break;
-            }
+        while let Some(inode) = self.step_up(dir, left)?.filter(|inode| anybody_may(rights.squash, inode, EXEC)) {
             if dir == rights.root || dir == Ino::ROOT {
                 return Ok(dir == rights.root);
             }
             dir = inode.parent;
         }
         Ok(false)
+    }
+
+    /// Returns a directory on the way to the root, unless the walk has no steps left.
+    fn step_up(&self, dir: Ino, left: &mut usize) -> Run<Option<Inode>> {
+        let Some(fewer) = left.checked_sub(1) else { return Ok(None) };
+        *left = fewer;
+        match self.inode(dir) {
+            // An orphan's directory may be gone.
+            Err(Stop::Errno(Errno::ESTALE)) => Ok(None),
+            inode => inode.map(Some),
+        }
     }
 }
 
@@ -142,5 +175,29 @@ fn anybody_may(squash: Squash, inode: &Inode, want: u16) -> bool {
         Squash::All(user) if user.uid == 0 || user.uid == inode.uid => true,
         Squash::All(user) if user.gid == inode.gid => group,
         Squash::All(_) => others,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::ops::Link;
+    use crate::meta::testing::{World, name};
+    use crate::types::{Cred, Stamp};
+
+    #[test]
+    fn the_gates_of_an_object_are_within_reach_themselves() {
+        let mut world = World::new();
+        let file = world.file("file");
+        let mut dir = |parent, name, mode| world.dir_of(&Cred::ROOT, parent, name, mode);
+        let (root, outside) = (dir(Ino::ROOT, "root", 0o755), dir(Ino::ROOT, "outside", 0o700));
+        let (high, other) = (dir(root, "high", 0o700), dir(root, "other", 0o700));
+        let (low, hidden) = (dir(high, "low", 0o700), dir(outside, "hidden", 0o755));
+        for dir in [low, other, outside] {
+            world.run(&Cred::ROOT, Link { ino: file, dir, name: name("link") }).unwrap();
+        }
+        let rights = Rights { root, squash: Squash::Root, ..Rights::USUAL };
+        let gates = |ino| Txn::new(&world.store, Stamp::default()).gates_of(&rights, ino).unwrap();
+        assert_eq!([high, low, file, hidden].map(gates), [vec![high], vec![high], vec![high, other], vec![]]);
     }
 }

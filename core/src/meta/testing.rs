@@ -25,7 +25,7 @@ pub(super) fn user(id: u32) -> Cred {
     Cred { uid: id, gid: id, groups: Some(Vec::new()) }
 }
 
-pub(super) fn name(text: &str) -> Name {
+pub(crate) fn name(text: &str) -> Name {
     Name::new(text.as_bytes()).unwrap()
 }
 

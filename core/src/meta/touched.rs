@@ -83,6 +83,11 @@ impl Op {
         inos.dedup();
         Ok(inos)
     }
+
+    /// Returns the objects that the operation uses, as far as the store can be read, or the one whose locks it changes.
+    pub fn uses_or_locks<S: Store + ?Sized>(&self, store: &S) -> Vec<Ino> {
+        self.changes_locks_of().map_or_else(|| self.uses(store).unwrap_or_default(), |ino| vec![ino])
+    }
 }
 
 /// Returns the object that the value under this key is part of, if any.

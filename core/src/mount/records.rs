@@ -39,6 +39,8 @@ type Ended = Zip<btree_map::IntoIter<Name, Entry>, btree_map::IntoIter<Reverse<C
 pub(super) struct Delegated {
     pub(super) inode: Inode,
     pub(super) used: u64,
+    /// Whether the object was made under this delegation, so that no other mount has a handle of it.
+    is_new: bool,
     /// The locks, while the mount decides about them: they are all its own, and no request waits.
     locks: Option<FileLocks>,
     entries: BTreeMap<Name, Entry>,
@@ -118,6 +120,14 @@ impl Records {
         self.objects.iter().map(|(ino, object)| (*ino, &**object))
     }
 
+    pub(super) fn is_new(&self, ino: Ino) -> bool {
+        self.objects.get(&ino).is_some_and(|object| object.is_new)
+    }
+
+    pub(super) fn was_made(&mut self, ino: Ino) {
+        self.objects.entry(ino).and_modify(|object| object.is_new = true);
+    }
+
     pub(super) fn is_used(&mut self, ino: Ino, now: u64) {
         self.objects.entry(ino).and_modify(|object| object.used = now);
     }
@@ -149,7 +159,7 @@ impl Records {
             (object.inode, object.used) = (inode, used);
         } else {
             let (entries, listing) = Default::default();
-            self.objects.insert(ino, Box::new(Delegated { inode, used, locks: None, entries, listing }));
+            self.objects.insert(ino, Box::new(Delegated { inode, used, is_new: false, locks: None, entries, listing }));
         }
     }
 

@@ -90,8 +90,11 @@ pub(crate) const REVOKES_SOME: u32 = 21;
 /// The first version in which a restricted mount's command is not refused by the outdated mode of a delegated object.
 pub(crate) const REFUSES_AFTER_RETURN: u32 = 21;
 
+/// The first version in which that holds for the directories above the object too.
+pub(crate) const RETURNS_GATES: u32 = 22;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = REVOKES_SOME;
+pub const NEWEST: u32 = RETURNS_GATES;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

@@ -167,7 +167,9 @@ impl Delegations {
 
     /// Notes that this mount has made an object, which has no locks yet.
     fn has_made(&mut self, made: Option<Ino>, now: u64) {
-        if let Some(made) = made.filter(|_| self.lease.terms.has_locks) {
+        let Some(made) = made else { return };
+        self.records.was_made(made);
+        if self.lease.terms.has_locks {
             self.records.keep_locks(made, FileLocks::default(), now);
         }
     }

@@ -79,17 +79,21 @@ fn stand_in(records: &Records, op: &Op) -> Option<Op> {
         Op::Create(create) if records.found_by(create.dir, &create.name).is_none() => {
             Some(Create { truncate: false, ..create.clone() }.into())
         }
-        // The nodes must always know the parents of directories, so that no rename makes a loop.
+        // The nodes must always know the parents of directories, so that no rename makes a loop. They must also know those
+        // of a file that a restricted mount may have open, because its rights depend on them.
         Op::Rename(Rename {
             dir,
             new_dir,
-            how: RenameHow::Replace | RenameHow::NoReplace | RenameHow::Exchange,
+            how: how @ (RenameHow::Replace | RenameHow::NoReplace | RenameHow::Exchange),
             ..
         }) => {
-            let mut moved = op.names().into_iter().filter_map(|(dir, name)| records.found_by(dir, name));
-            (dir == new_dir || moved.all(|entry| entry.kind != Kind::Directory)).then(|| op.clone())
+            let names = op.names().into_iter().take(if *how == RenameHow::Exchange { 2 } else { 1 });
+            let mut moved = names.filter_map(|(dir, name)| records.found_by(dir, name));
+            (dir == new_dir || moved.all(|entry| entry.kind != Kind::Directory && records.is_new(entry.ino)))
+                .then(|| op.clone())
         }
-        Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_) | Op::Link(_) | Op::Unlink(_) | Op::Rmdir(_) => Some(op.clone()),
+        Op::Link(link) => records.is_new(link.ino).then(|| op.clone()),
+        Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_) | Op::Unlink(_) | Op::Rmdir(_) => Some(op.clone()),
         Op::SetAttr(_) | Op::SetXattr(_) | Op::RemoveXattr(_) | Op::Lock(_) | Op::Unlock(_) => Some(op.clone()),
         _ => None,
     }
@@ -138,8 +142,8 @@ impl Store for State<'_> {
 mod tests {
     use super::*;
     use crate::meta::locks::{FileLocks, LockKind};
-    use crate::meta::ops::{Lock, Unlock};
-    use crate::meta::testing::World;
+    use crate::meta::ops::{Link, Lock, Unlock};
+    use crate::meta::testing::{World, name};
 
     const FILE: Ino = Ino(2);
     const UNLOCK: Unlock = Unlock { ino: FILE, owner: 1, kind: LockKind::Flock, start: 0, end: u64::MAX };
@@ -174,6 +178,25 @@ mod tests {
         assert_eq!(decide(&mut records, lock(2, Some(7))), None);
         assert_eq!(decide(&mut records, UNLOCK), Some(Answer::Done));
         assert_eq!(decide(&mut records, lock(2, Some(7))), Some(Answer::Done));
+    }
+
+    #[test]
+    fn only_a_new_file_gets_a_name_in_another_directory_ahead() {
+        let (mut world, mut records) = (World::new(), Records::default());
+        let (file, other) = (world.file("file"), world.dir_of(&Cred::ROOT, Ino::ROOT, "other", 0o755));
+        records.keep(world.store.0.into_iter().map(|(key, value)| (key, Some(value))), 0);
+        let rename = |new_dir| Rename {
+            dir: Ino::ROOT,
+            name: name("file"),
+            new_dir,
+            new_name: name("new"),
+            how: RenameHow::Replace,
+        };
+        let ops: [Op; 3] =
+            [rename(Ino::ROOT).into(), rename(other).into(), Link { ino: file, dir: other, name: name("new") }.into()];
+        assert_eq!(ops.each_ref().map(|op| stand_in(&records, op).is_some()), [true, false, false]);
+        records.was_made(file);
+        assert_eq!(ops.each_ref().map(|op| stand_in(&records, op).is_some()), [true; 3]);
     }
 
     #[test]

@@ -125,10 +125,8 @@ impl State {
 
     /// Returns the report of an operation that a mount has carried out ahead, and that has failed here.
     pub(super) fn why_replay_failed(&self, session: SessionId, op: &Op, reply: Reply) -> Output {
-        let used = op.uses(&*self.read()).unwrap_or_default();
-        let mut not_held =
-            used.into_iter().chain(op.changes_locks_of()).filter(|ino| self.holder(*ino) != Some(session));
-        match not_held.next().filter(|_| self.revokes_some()) {
+        let used = op.uses_or_locks(&*self.read());
+        match used.into_iter().find(|ino| self.revokes_some() && self.holder(*ino) != Some(session)) {
             Some(ino) => Output::CameTooLate { session, ino },
             None => Output::Mispredicted { session, what: op.name(), reply },
         }

@@ -9,7 +9,7 @@ use crate::meta::ops::{Write, WriteData};
 use crate::meta::{Answer, Key, Memory, Op, Query, Reply, Stop, Txn, Value};
 use crate::node::io::Output;
 use crate::node::load::Load;
-use crate::protocol::{KNOWS_GUESTS, REFUSES_AFTER_RETURN};
+use crate::protocol::{KNOWS_GUESTS, REFUSES_AFTER_RETURN, RETURNS_GATES};
 use crate::types::{AccessList, AccessOrder, Cred, Errno, Ino, Object, Principal, SessionId, Squash, Stamp};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -89,13 +89,21 @@ impl State {
         may
     }
 
-    /// Returns one of a refused request's objects whose holder may have changed its mode or its owner. The refusal has to
-    /// wait for its return. A request that names anything out of reach is refused at once, and recalls nothing.
+    /// Returns a delegated object whose outdated mode or owner may be the reason for a refusal, which then has to wait for
+    /// its return. A request that names anything outside the principal's folder is refused at once, and recalls nothing.
     pub(in crate::node) fn refusal_waits_for(&self, who: Principal, named: &[Ino], load: &mut Load) -> Option<Ino> {
+        let view = self.read();
+        let (rights, txn) = (view.access.rights(who)?, Txn::new(&*view, Stamp::default()));
+        let looks_above = self.in_force >= Some(RETURNS_GATES);
+        let gates_of = |ino: &Ino| {
+            let gates = txn.gates_of(&rights, *ino).ok()?;
+            (gates == [*ino] || (looks_above && !gates.is_empty())).then_some(gates)
+        };
+        let gates: Option<Vec<_>> = named.iter().map(gates_of).collect();
+        load.keys += txn.keys();
         let is_held_by_others =
-            |ino: &&Ino| self.holder(**ino).is_some_and(|holder| self.access().owner(holder) != who);
-        let delegated = named.iter().find(is_held_by_others)?;
-        named.iter().all(|ino| self.may_see(who, &Object::Whole(*ino), load)).then_some(*delegated)
+            |ino: &Ino| view.delegations.holder(*ino).is_some_and(|by| view.access.owner(by) != who);
+        gates?.into_iter().flatten().find(is_held_by_others)
     }
 
     /// Returns the number up to which a session's replies are dropped. A mount that acknowledges nothing would otherwise
@@ -117,8 +125,7 @@ impl State {
         let stop = self.check(who, session, cred, op, load).err()?;
         if matches!(stop, Stop::Errno(Errno::EACCES)) && self.in_force >= Some(REFUSES_AFTER_RETURN) {
             // Names are not looked up, because the answer must not show what they refer to.
-            let mut named = op.uses(&Memory::default()).unwrap_or_default();
-            named.extend(op.changes_locks_of());
+            let named = op.uses_or_locks(&Memory::default());
             if let Some(ino) = self.refusal_waits_for(who, &named, load) {
                 return Some(Reply::Done(Answer::Delegated(ino)));
             }

@@ -2,14 +2,17 @@
 
 use super::hostile::{Hostile, call, connect, ino, name, read, write};
 use super::site::{SOON, Site};
+use crate::semantics::ahead::is_delegated;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::session::{Command, ToNode};
 use baton_core::types::{Cookie, Cred, Errno, Ino, SliceId};
 use baton_tests::harness::{eventually, is_root, sh, sh_within, skip, try_sh};
-use std::fs::{File, Permissions};
+use std::fs::{self, File, Permissions};
+use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use tonic::Code;
 
 /// Returns the commands that change or lock a file by its number.
@@ -113,8 +116,11 @@ fn a_handle_works_only_while_one_of_its_names_is_in_the_folder() {
     let site = Site::start(1);
     let mount = site.cluster.mount();
     sh(mount.dir(), "mkdir -p in/d out; echo text > in/d/f");
-    let (_open, file) = (std::fs::File::open(mount.path("in/d/f")).unwrap(), ino(mount.path("in/d/f")));
+    let (open, file) = (File::open(mount.path("in/d/f")).unwrap(), ino(mount.path("in/d/f")));
+    open.sync_all().unwrap();
     let mut eve = Hostile::open(site.cluster.address(1), &site.guest("eve", "--path /in"), 1);
+    // Nobody has a handle of a new file before somebody has looked at it.
+    eve.ask(read(file)).unwrap();
     for (line, is_inside) in [
         ("mv in/d out", false),
         ("mv out/d/f in", true),
@@ -131,6 +137,33 @@ fn a_handle_works_only_while_one_of_its_names_is_in_the_folder() {
         assert_eq!((eve.ask(read(file)).err(), eve.act(write(file)).err()), (expected, expected), "after {line}");
     }
     site.cluster.assert_sound();
+}
+
+#[test]
+fn a_handle_works_at_once_when_a_mount_that_works_ahead_has_brought_its_file_back() {
+    let site = Site::start(1);
+    let mount = site.cluster.mount();
+    sh(mount.dir(), "mkdir in");
+    let mut eve = Hostile::open(site.cluster.address(1), &site.guest("eve", "--path /in"), 1);
+    for round in 0..4 {
+        let names = ["in/first", "out", "in/back"].map(|dir| format!("{dir}{round}/file"));
+        let [first, out, back] = names.each_ref().map(|name| mount.path(name));
+        let make_directory_of = |file: &Path| fs::create_dir(file.parent().unwrap()).unwrap();
+        make_directory_of(&first);
+        let (mut file, number) = (File::create(&first).unwrap(), ino(first.clone()));
+        file.sync_all().unwrap();
+        eve.ask(read(number)).unwrap();
+        eventually("the writer has the file again", SOON, || {
+            file.write_all(b"more").unwrap();
+            is_delegated(&site.cluster, &mount, &names[0]).then_some(())
+        });
+        [&out, &back].into_iter().for_each(|file| make_directory_of(file));
+        fs::rename(&first, &out).unwrap();
+        // The holder sends the first change at once, and keeps the second one for a moment.
+        file.write_all(b"more").unwrap();
+        if round % 2 == 0 { fs::rename(&out, &back) } else { fs::hard_link(&out, &back) }.unwrap();
+        eve.ask(read(number)).and(eve.act(write(number))).unwrap();
+    }
 }
 
 #[test]
@@ -171,14 +204,16 @@ fn a_squashed_mount_is_not_refused_by_a_mode_that_another_mount_has_just_changed
     let site = Site::start(1);
     let mount = site.cluster.mount();
     let mut eve = Hostile::open(site.cluster.address(1), &site.guest("eve", "--as-user 4711:4711"), 1);
-    for round in 0..20 {
-        let path = mount.folder(&round.to_string()).join("file");
-        let (file, number) = (File::create(&path).unwrap(), ino(path));
-        let set_mode = |mode| file.set_permissions(Permissions::from_mode(mode)).unwrap();
-        set_mode(0o600);
-        file.sync_all().unwrap();
+    for round in 0..40 {
+        let dir = mount.folder(&round.to_string());
+        let (file, number) = (File::create(dir.join("file")).unwrap(), ino(dir.join("file")));
+        file.set_permissions(Permissions::from_mode(0o666)).unwrap();
+        let changed = if round % 4 < 2 { file } else { File::open(dir).unwrap() };
+        let set_mode = |mode| changed.set_permissions(Permissions::from_mode(mode)).unwrap();
+        set_mode(0o700);
+        changed.sync_all().unwrap();
         // The holder sends the first change at once, and keeps the second one for a moment.
-        [0o400, 0o666].into_iter().for_each(set_mode);
+        [0o500, 0o777].into_iter().for_each(set_mode);
         if round % 2 == 0 { eve.ask(read(number)) } else { eve.act(write(number)) }.unwrap();
     }
 }

@@ -1,6 +1,6 @@
 //! Files, caches and locks behave on every mount as on one local file system.
 
-mod ahead;
+pub(crate) mod ahead;
 mod bulk;
 mod caches;
 mod cat_echo;

@@ -1,9 +1,10 @@
 use super::*;
 use crate::meta::locks::LockKind;
 use crate::meta::ops::*;
+use crate::meta::testing::name;
 use crate::meta::{Inode, Memory, Txn, delegation};
 use crate::node::load::Load;
-use crate::protocol::{Batch, REFUSES_AFTER_RETURN, Speaks, encode_batch};
+use crate::protocol::{Batch, NEWEST, REFUSES_AFTER_RETURN, RETURNS_GATES, Speaks, encode_batch};
 use crate::session::Command;
 use crate::types::{ClusterId, Cred, Kind, Name, Owner, Principal, Stamp};
 use raft::eraftpb::Entry;
@@ -31,8 +32,7 @@ fn act(state: &mut State, session: SessionId, op: impl Into<Op>) -> Option<Reply
 
 /// Returns a state with two sessions and a delegated file. One operation frees a single extent.
 fn delegated() -> State {
-    let mut state =
-        State::new(Arc::new(Memory::default()), (0, 0), Speaks { oldest: DELEGATES, newest: REVOKES_SOME }, 1);
+    let mut state = State::new(Arc::new(Memory::default()), (0, 0), Speaks { oldest: DELEGATES, newest: NEWEST }, 1);
     apply(&mut state, Item::Form { cluster: ClusterId(1), owner: Owner::ROOT });
     (1..=2).for_each(|nonce| apply(&mut state, Item::OpenSession { client: String::new(), nonce }));
     act(&mut state, HOLDER, Mknod { dir: Ino::ROOT, name: Name::first(), kind: Kind::File, mode: 0o644, rdev: 0 });
@@ -189,4 +189,22 @@ fn a_restricted_session_is_refused_only_after_the_return() {
     assert_eq!(act(&mut state, user, write(0)), Some(Reply::Done(Answer::Delegated(FILE))));
     act(&mut state, HOLDER, Return { dirs: Vec::new(), others: vec![FILE] });
     assert_eq!(act(&mut state, user, write(0)), Some(Reply::Failed(Errno::EACCES)));
+}
+
+#[test]
+fn a_closed_directory_above_refuses_only_after_its_return() {
+    let (mut state, user) = (delegated(), SessionId(3));
+    let (closed, file) = (Ino(3), Ino(4));
+    act(&mut state, HOLDER, Mkdir { dir: Ino::ROOT, name: name("closed"), mode: 0o700 });
+    act(&mut state, HOLDER, Mknod { dir: closed, name: name("file"), kind: Kind::File, mode: 0o666, rdev: 0 });
+    act(&mut state, HOLDER, Delegate { inos: vec![closed] });
+    let who = Principal::User { uid: 1_000, gid: 1_000 };
+    apply(&mut state, Item::OpenSessionOf { who, client: String::new(), nonce: 3 });
+    let writes = |state: &mut State| act(state, user, Write { ino: file, ..write(0) });
+    apply(&mut state, Item::Raise(REFUSES_AFTER_RETURN));
+    assert_eq!(writes(&mut state), Some(Reply::Failed(Errno::EACCES)), "the rule of older versions");
+    apply(&mut state, Item::Raise(RETURNS_GATES));
+    assert_eq!(writes(&mut state), Some(Reply::Done(Answer::Delegated(closed))));
+    act(&mut state, HOLDER, Return { dirs: vec![closed], others: Vec::new() });
+    assert_eq!(writes(&mut state), Some(Reply::Failed(Errno::EACCES)));
 }
