@@ -5,17 +5,21 @@ use super::socket::{is_socket, shortened};
 use super::tls;
 use super::transport::{Io, endpoint};
 use super::watched::{Limits, Watched};
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use std::collections::VecDeque;
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::net::UnixStream;
+use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::task::JoinSet;
 use tonic::codegen::{BoxFuture, Service, StdError, http::Uri};
 use tonic::transport::Channel;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after which another attempt to connect starts. TCP repeats its first packet only after a second.
+const DIAL_AGAIN: Duration = Duration::from_millis(200);
 
 /// The reason why there is no connection.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -84,11 +88,9 @@ impl Connector {
         }
     }
 
-    async fn to_port(&self, to: Uri) -> Result<Box<dyn Io>, StdError> {
-        let mut tcp = HttpConnector::new();
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let stream = within(CONNECT_TIMEOUT, tcp.call(to)).await??;
-        let stream = Watched::new(stream.into_inner(), self.limits)?;
+    async fn to_port(&self) -> Result<Box<dyn Io>, StdError> {
+        let dials = async { dial(lookup_host(&self.address).await?.collect()).await };
+        let stream = Watched::new(within(CONNECT_TIMEOUT, dials).await??, self.limits)?;
         if self.me.is_plaintext() {
             return Ok(Box::new(stream));
         }
@@ -122,6 +124,24 @@ impl Connector {
     }
 }
 
+/// Returns the first connection to one of a host's addresses. It tries them in turn, again and again, until all have
+/// failed. Earlier attempts go on meanwhile.
+async fn dial(mut addresses: VecDeque<SocketAddr>) -> io::Result<TcpStream> {
+    let mut attempts = JoinSet::new();
+    while let Some(address) = addresses.pop_front() {
+        addresses.push_back(address);
+        attempts.spawn(async move { (address, TcpStream::connect(address).await) });
+        if let Ok(Some(ended)) = tokio::time::timeout(DIAL_AGAIN, attempts.join_next()).await {
+            let (address, outcome) = ended?;
+            addresses.retain(|other| *other != address);
+            if outcome.is_ok() || addresses.is_empty() {
+                return outcome;
+            }
+        }
+    }
+    Err(io::Error::new(ErrorKind::NotFound, "its name has no address"))
+}
+
 async fn within<T>(patience: Duration, step: impl Future<Output = T>) -> io::Result<T> {
     tokio::time::timeout(patience, step).await.map_err(|_| io::Error::new(ErrorKind::TimedOut, "it does not answer"))
 }
@@ -135,11 +155,36 @@ impl Service<Uri> for Connector {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, to: Uri) -> Self::Future {
+    fn call(&mut self, _: Uri) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
-            let stream = if is_socket(&this.address) { this.to_socket().await } else { this.to_port(to).await };
+            let stream = if is_socket(&this.address) { this.to_socket().await } else { this.to_port().await };
             stream.map(TokioIo::new)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::net::TcpSocket;
+
+    /// Returns a socket that refuses connections until it listens.
+    fn port() -> (TcpSocket, SocketAddr) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = socket.local_addr().unwrap();
+        (socket, address)
+    }
+
+    #[tokio::test]
+    async fn a_host_is_reached_at_its_only_address_that_answers() {
+        let [(_closed, refuses), (full, is_silent), (open, answers)] = [port(), port(), port()];
+        let _listeners = [full.listen(0).unwrap(), open.listen(1).unwrap()];
+        // The kernel drops first packets while the queue is full.
+        let _queued = TcpStream::connect(is_silent).await.unwrap();
+        let stream = dial([refuses, is_silent, answers].into()).await.unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), answers);
+        assert_eq!(dial([refuses].into()).await.unwrap_err().kind(), ErrorKind::ConnectionRefused);
     }
 }

@@ -84,12 +84,13 @@ impl Net {
         self.cut_one_way(other, one);
     }
 
-    /// Lets nothing through to or from a place for a while. This takes one command at each end, so it keeps the time
-    /// better than several cuts do.
-    pub fn unplug_for(&self, place: usize, time: Duration) {
+    /// Lets nothing through to or from a place while something is done. This takes one command at each end, so it
+    /// keeps the time better than several cuts do.
+    pub fn unplug_while<T>(&self, place: usize, act: impl FnOnce() -> T) -> T {
         run(&self.hub, &format!("ip link set v{place} nomaster"));
-        std::thread::sleep(time);
+        let outcome = act();
         run(&self.hub, &format!("ip link set v{place} master br0"));
+        outcome
     }
 
     /// Ends all cuts.

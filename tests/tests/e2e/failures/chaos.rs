@@ -172,9 +172,9 @@ impl Chaos {
             }
             Fault::CutMount => {
                 let mount = self.dice.below(2);
-                // TCP repeats a packet after 0.2, 0.6, 1.4 and 3 s. The last is too late for a mount with delegations.
+                // A mount with delegations must be heard again within 2.6 s, on a busy machine too.
                 let (from_ms, to_ms) = [(300, 1_000), CUT_MS][mount];
-                self.net.unplug_for(A + mount, self.dice.ms(from_ms, to_ms));
+                self.net.unplug_while(A + mount, || std::thread::sleep(self.dice.ms(from_ms, to_ms)));
                 // Without a message between them, two cuts would be one that lasts too long.
                 std::fs::write(self.mounts[mount].path("heard"), "again").unwrap();
                 self.mounts[mount].sync();

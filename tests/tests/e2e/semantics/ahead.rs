@@ -1,7 +1,7 @@
 //! Mounts that work ahead: their programs do not wait, others see everything, and a loss is small and loud.
 
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, SmallDisk, catch, eventually, eventually_ok, folder, go_first, number_from_env,
+    Cluster, Delay, Dice, Mount, Net, SmallDisk, catch, eventually, eventually_ok, folder, go_first, number_from_env,
     ran_alone, sh, sized, sum_without, with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
@@ -20,7 +20,7 @@ pub(super) fn mount(addresses: &str, durable: &str) -> Mount {
     Mount::start_with(addresses, &["-o", &format!("durable={durable}"), "--metrics", "127.0.0.1:0"])
 }
 
-pub(super) fn is_delegated(cluster: &Cluster, mount: &Mount, name: &str) -> bool {
+pub(crate) fn is_delegated(cluster: &Cluster, mount: &Mount, name: &str) -> bool {
     sh(mount.dir(), &format!("{}baton who {name}", with_baton(&cluster.addresses()))).contains("delegated (exclusive)")
 }
 
@@ -356,6 +356,35 @@ fn a_frozen_holder_keeps_its_locks_and_the_changes_that_nobody_waits_for() {
     assert_eq!(sh(b.dir(), "tr -d . < locked; tr -d . < file | wc -c"), "ba100000\n");
     assert_eq!(sh(a.dir(), "tr -d . < locked"), "ba");
     cluster.assert_sound();
+}
+
+#[test]
+fn a_holder_that_is_cut_off_for_two_seconds_loses_nothing() {
+    go_first();
+    let Some(net) = Net::start(4) else { return };
+    net.enter();
+    let cluster = Cluster::start_on(&net, &[(); 3].map(|()| folder("node")), &[]);
+    let (b, cut) = (cluster.mount(), Duration::from_millis(number_from_env("BATON_CUT_MS", 2_000)));
+    // The machine learns every node's hardware address. The kernel would repeat that question only after a second.
+    for id in cluster.ids() {
+        assert!(net.baton(3).args(["status", "--cluster", cluster.address(id)]).output().unwrap().status.success());
+    }
+    let loses_nothing = |name: &str| {
+        let a = Mount::start_at(&net, 3, &cluster.addresses());
+        let (mut file, path) = (held_file(&cluster, &a, name, OFlags::empty()), b.path(name));
+        let reads = net.unplug_while(3, || {
+            file.write_all(b"unsent").unwrap();
+            let reads = std::thread::spawn(|| fs::read(path).unwrap());
+            std::thread::sleep(cut);
+            reads
+        });
+        let has_arrived = reads.join().unwrap().ends_with(b"unsent");
+        println!("after a cut of {cut:?}, the change has arrived: {has_arrived}");
+        assert_eq!(file.sync_all().is_ok(), has_arrived);
+        has_arrived
+    };
+    // A busy machine may take the 0.4 s that are left for the new connection.
+    assert!(["first", "second", "third"].into_iter().any(loses_nothing));
 }
 
 #[test]
