@@ -48,6 +48,9 @@ fn run_world(plan: Plan) -> Verdict {
         calm(&mut world);
     }
     let World { mut scene, nodes, .. } = world;
+    if let Some(lockable) = scene.lockable() {
+        scene.evidence.journals.add_left_locks(lockable, &mut scene.evidence.history);
+    }
     if scene.failure.is_none() {
         match scene.evidence.journals.take_out_losses(&mut scene.evidence.history) {
             Ok(lost) => *scene.stats.faults.entry("change lost with a session").or_default() += lost,

@@ -96,9 +96,12 @@ impl Computer {
             let delay = scene.rng.range(1, 5_000);
             scene.after(delay, Event::Fault(Fault::WhileAhead(self.mount)));
         }
-        let journal = scene.evidence.journals.of(session);
-        journal.clients.extend(self.processes.iter().map(|process| process.client));
-        journal.changes.push(pending.entry);
+        scene.evidence.journals.of(session).changes.push(pending.entry);
+    }
+
+    /// Notes that the programs work in a new session.
+    pub(super) fn joined(&self, scene: &mut Scene, session: SessionId) {
+        scene.evidence.journals.of(session).clients.extend(self.processes.iter().map(|process| process.client));
     }
 
     /// Notes that the mount's session ended with all its locks.

@@ -168,6 +168,9 @@ impl Mount {
         for output in self.shell.step(scene, input) {
             self.carry_out(scene, session, output);
         }
+        if let Some(new) = self.session().filter(|now| Some(*now) != session) {
+            self.computer.joined(scene, new);
+        }
     }
 
     /// Carries out an output of a step that began in this session.

@@ -135,7 +135,7 @@ impl Shell {
                     scene.count("large directory asked for");
                 }
                 if is_replayed_lock(&command.op) {
-                    // This is no change of the tree, and ends with the session anyway.
+                    // This is no change of the tree.
                     scene.count("lock decided by a mount");
                 } else {
                     scene.evidence.journals.sent(command);

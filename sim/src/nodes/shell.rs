@@ -87,12 +87,16 @@ impl Nodes {
             }
             Output::Revoked { session, inos } => {
                 scene.count("delegations revoked");
-                scene.evidence.journals.of(session).revoked.extend(inos);
+                for ino in inos {
+                    scene.evidence.journals.of(session).revoked.entry(ino).or_insert(scene.now);
+                }
             }
-            Output::CameTooLate { session, ino } => match scene.evidence.journals.of(session).revoked.contains(&ino) {
-                true => scene.count("change after its revocation"),
-                false => scene.fail(format!("session {session} has changed {ino} ahead, which it did not hold")),
-            },
+            Output::CameTooLate { session, ino } => {
+                match scene.evidence.journals.of(session).revoked.contains_key(&ino) {
+                    true => scene.count("change after its revocation"),
+                    false => scene.fail(format!("session {session} has changed {ino} ahead, which it did not hold")),
+                }
+            }
             Output::Mispredicted { session, what, reply } => {
                 scene.fail(format!("session {session} has mispredicted a {what}: {reply:?}"))
             }

@@ -3,6 +3,9 @@
 //! A session that ends loses a suffix of its journal. The nodes say which command was its last one, so this suffix is
 //! known exactly. The history must be linearizable without the lost changes, and without the calls by which programs
 //! of the same mount may have seen them. No other mount may have seen them, and no `fsync` may have covered them.
+//!
+//! Changes of locks are not counted. Another mount can notice a lost release only after a revocation, and until the
+//! session ends.
 
 use crate::check::{Act, History, Record, Saw};
 use baton_core::limits::DELEGATION_LEASE_US;
@@ -24,8 +27,8 @@ pub(crate) struct Journal {
     synced: usize,
     /// The number of changes in each command.
     commands: BTreeMap<u64, usize>,
-    /// The objects that the session has lost while it was alive.
-    pub(crate) revoked: BTreeSet<Ino>,
+    /// The objects that the session has lost while it was alive, and the time of each one's first loss.
+    pub(crate) revoked: BTreeMap<Ino, u64>,
     /// The time at which the session ended, and its last command.
     pub(crate) end: Option<(u64, u64)>,
 }
@@ -60,6 +63,25 @@ impl Journals {
     pub(crate) fn losses_are_seen_until(&self, client: u64) -> u64 {
         let of_its_mount = self.0.values().filter(|journal| journal.clients.contains(&client));
         of_its_mount.filter_map(Journal::loss).map(|(_, over)| over).max().unwrap_or(0)
+    }
+
+    /// Adds the locks whose release may have been lost to the history, as locks of further programs.
+    pub(crate) fn add_left_locks(&self, lockable: Ino, history: &mut History) {
+        for (session, journal) in &self.0 {
+            let (Some(&revoked), Some((ended, _))) = (journal.revoked.get(&lockable), journal.end) else { continue };
+            let mut left = BTreeMap::new();
+            for record in history.records.iter().filter(|record| journal.clients.contains(&record.client)) {
+                if let (Act::Lock { lock, exclusive, .. }, true) = (&record.act, record.began < revoked) {
+                    *left.entry(*lock).or_default() |= *exclusive;
+                }
+            }
+            let client = u64::MAX - session.0;
+            for (lock, exclusive) in left {
+                history.begin(client, revoked, Act::Lock { lock, exclusive, wait: false });
+            }
+            let entry = history.begin(client, ended, Act::LocksLost);
+            history.end(entry, ended, Saw::Done);
+        }
     }
 
     /// Takes the lost changes out of the history, and returns their number.
