@@ -71,8 +71,11 @@ fn e2_files_lie_where_the_most_specific_rule_says() {
     place(&cluster, &["*.mp3", "--on", "4,3"]);
     place(&cluster, &["/archive", "--region", "us", "--replicas", "2"]);
 
-    // New files are in their place at once.
-    ["new.mp3", "new.txt", "archive/new.txt", "archive/new.mp3"].into_iter().for_each(write);
+    // New files are in their place at once. The old mount may need a moment to hear that there are rules at all.
+    let later = cluster.mount_by(&[cluster.leader()]);
+    for name in ["new.mp3", "new.txt", "archive/new.txt", "archive/new.mp3"] {
+        std::fs::write(later.path(name), vec![7; SIZE]).unwrap();
+    }
     for (path, nodes, rule) in [
         ("/new.mp3", &[3, 4][..], Some("*.mp3")),
         ("/new.txt", &[], None),

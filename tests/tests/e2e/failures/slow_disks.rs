@@ -24,12 +24,12 @@ fn data_that_a_nodes_own_disk_does_not_give_is_read_from_others() {
     let mut cluster = Cluster::start_in(&[folder("node"), folder("node"), disk.path().join("node")]);
     cluster.lead_from(&[1, 2]);
     let writer = cluster.mount_by(&[1]);
-    // The mount is told of this node alone, and has nothing cached. The mount finds the leader after some 3 s, so the
-    // reading begins at once.
+    // The mount stays with this node, and has nothing cached.
     let reader = || cluster.mount_by(&[3]);
     for of in 0..3 {
         std::fs::write(writer.path(&format!("file-{of}")), contents(of, SIZE)).unwrap();
     }
+    writer.sync();
     cluster.wait_has_its_slices(3, Duration::from_secs(30));
     let through = {
         let _held = disk.hold();
