@@ -104,6 +104,8 @@ impl Kernel {
             self.hear_owner(act, attr, since);
             if !self.forgot_since(attr.ino, since) {
                 self.pages.see(attr);
+            } else if matches!(act, Act::Truncate { .. }) {
+                self.pages.truncated(attr);
             }
         }
         if let Ok(Done::Opened { attr, .. }) = outcome {

@@ -41,6 +41,11 @@ impl Pages {
         }
     }
 
+    /// Takes the size from the reply to a truncation. The kernel does so even if a notice has overtaken the reply.
+    pub(super) fn truncated(&mut self, attr: &Attr) {
+        self.seen.entry(attr.ino).and_modify(|(size, _)| *size = attr.size);
+    }
+
     /// Notes that a file was opened; its pages stay only if the mount said so.
     pub(super) fn opened(&mut self, ino: Ino, valid: Valid) {
         if valid.pages != baton_core::mount::Pages::Known {
