@@ -159,6 +159,7 @@ fn a_handle_works_at_once_when_a_mount_that_works_ahead_has_brought_its_file_bac
         });
         [&out, &back].into_iter().for_each(|file| make_directory_of(file));
         fs::rename(&first, &out).unwrap();
+        file.sync_all().unwrap();
         // The holder sends the first change at once, and keeps the second one for a moment.
         file.write_all(b"more").unwrap();
         if round % 2 == 0 { fs::rename(&out, &back) } else { fs::hard_link(&out, &back) }.unwrap();
