@@ -84,7 +84,11 @@ proptest! {
                     prop_assert!(!given || !copies.has_nothing(conn, now));
                 }
                 Event::AskBack(object) => {
-                    for conn in copies.ask_back(std::slice::from_ref(&object), None, now).into_keys() {
+                    let was_awaited = copies.is_coming_back(&object, None, now);
+                    let asked = copies.ask_back(std::slice::from_ref(&object), None, now);
+                    prop_assert!(!was_awaited || !asked.is_empty(), "a delegation waits for it in vain");
+                    prop_assert_eq!(copies.is_coming_back(&object, None, now), !asked.is_empty());
+                    for conn in asked.into_keys() {
                         prop_assert!(copies.holders[&conn].has.contains(&object), "it is waited for in vain");
                     }
                     prop_assert!(copies.holders(&object).all(|(conn, _)| !copies.has_nothing(conn, now)));
