@@ -198,6 +198,6 @@ mod tests {
         }
         let rights = Rights { root, squash: Squash::Root, ..Rights::USUAL };
         let gates = |ino| Txn::new(&world.store, Stamp::default()).gates_of(&rights, ino).unwrap();
-        assert_eq!([high, low, file, hidden].map(gates), [vec![high], vec![high], vec![high, other], vec![]]);
+        assert_eq!([high, low, file, hidden].map(gates), [vec![high], vec![high], vec![other, high], vec![]]);
     }
 }

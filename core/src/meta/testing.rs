@@ -78,7 +78,8 @@ impl World {
         let op = op.into();
         let answer = op.run(&mut txn, cred)?;
         assert!(txn.keys() <= OPERATION_KEYS_MAX, "{op:?} read and wrote {} keys", txn.keys());
-        let changes = txn.into_changes();
+        let mut changes = txn.into_changes();
+        super::index_older_names(&self.store, &op, &mut changes).unwrap();
         let said = op.touches(&self.store).unwrap();
         for object in super::changed(&self.store, &changes).unwrap() {
             assert!(said.contains(&object), "{op:?} changed {object:?} and had not said so");
