@@ -191,11 +191,17 @@ impl Store for View {
             return Ok(Vec::new());
         }
         let mut above = between(self.layers(), from, to).peekable();
-        let mut is_changed = |key: &Key| {
-            while above.next_if(|(changed, _)| *changed < key).is_some() {}
-            above.next_if(|(changed, _)| *changed == key).is_some()
+        // Once the layers have `max` values before a key, the store need not search on for one that is unchanged.
+        let mut values = 0;
+        let mut is_hidden = |key: &Key| {
+            let mut is_changed = false;
+            while let Some((changed, value)) = above.next_if(|(changed, _)| values < max && *changed <= key) {
+                values += usize::from(value.is_some());
+                is_changed = changed == key;
+            }
+            is_changed
         };
-        let below = self.base.range_below(from, to, max, &mut is_changed)?;
+        let below = self.base.range_below(from, to, max, &mut is_hidden)?;
         Ok(crate::meta::overlay(below, between(self.layers(), from, to), max))
     }
 }
@@ -205,6 +211,7 @@ mod tests {
     use super::*;
     use crate::meta::Memory;
     use proptest::prelude::*;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[derive(Clone, Debug)]
     enum Event {
@@ -269,6 +276,49 @@ mod tests {
                 frozen.iter().for_each(|(state, then)| assert_same(state, then));
             }
         }
+    }
+
+    /// A state store that counts the keys that its searches pass.
+    struct Counting(Memory, AtomicUsize);
+
+    impl Store for Counting {
+        fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
+            self.0.get(key)
+        }
+
+        fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
+            self.range_below(from, to, max, &mut |_| false)
+        }
+    }
+
+    impl Freeze for Counting {
+        fn freeze(self: Arc<Self>) -> Base {
+            self
+        }
+
+        fn range_below(
+            &self,
+            from: &Key,
+            to: &Key,
+            max: usize,
+            is_hidden: &mut dyn FnMut(&Key) -> bool,
+        ) -> Result<Vec<(Key, Value)>, Fault> {
+            self.0.range_below(from, to, max, &mut |key| {
+                self.1.fetch_add(1, Ordering::Relaxed);
+                is_hidden(key)
+            })
+        }
+    }
+
+    /// Each write searches for the next extent, and a database overwrites thousands of them in a second.
+    #[test]
+    fn a_short_search_does_not_pass_all_overwritten_keys() {
+        let stored = Memory((0..1_000).map(|number| (key(number), Value::Version(1))).collect());
+        let base = Arc::new(Counting(stored, AtomicUsize::new(0)));
+        let mut view = View::new(base.clone());
+        (0..1_000).for_each(|number| view.put(key(number), Value::Version(2)));
+        assert_eq!(view.range(&key(5), &key(1_000), 1), Ok(vec![(key(5), Value::Version(2))]));
+        assert_eq!(base.1.load(Ordering::Relaxed), 2);
     }
 
     /// There may be very many changes, and the node's machine would do nothing else while they were copied.
