@@ -121,6 +121,7 @@ impl From<ToNode> for v1::ToNode {
             ToNode::Ask { id, cred, query, keep: true } => Is::AskAndKeep(wire_question(id, cred, query)),
             ToNode::Renew { sent } => Is::Renew(sent),
             ToNode::GaveBack(objects) => Is::GaveBack(wire_objects(objects)),
+            ToNode::Keep { id, objects } => Is::Keep(v1::Handover { id, objects: Some(wire_objects(objects)) }),
             ToNode::Returned(objects) => Is::Returned(wire_objects(objects)),
             ToNode::Empty => Is::Empty(v1::Unit {}),
             ToNode::Alive => Is::Alive(v1::Unit {}),
@@ -158,6 +159,9 @@ impl TryFrom<v1::ToNode> for ToNode {
             }
             Is::Renew(sent) => ToNode::Renew { sent },
             Is::GaveBack(objects) => ToNode::GaveBack(read_objects(objects)?),
+            Is::Keep(v1::Handover { id, objects }) => {
+                ToNode::Keep { id, objects: read_objects(objects.unwrap_or_default())? }
+            }
             Is::Returned(objects) => ToNode::Returned(read_objects(objects)?),
             Is::Empty(_) => ToNode::Empty,
             Is::Alive(_) => ToNode::Alive,
@@ -189,6 +193,7 @@ impl From<ToMount> for v1::ToMount {
             ToMount::Lease { sent, lasts, date, delegates } => {
                 Is::Lease(to_mount::Lease { sent, lasts, date: date.into_wire(), delegates })
             }
+            ToMount::Kept { id, objects } => Is::Kept(v1::Handover { id, objects: Some(wire_objects(objects)) }),
             ToMount::Recall(objects) => Is::Recall(wire_objects(objects)),
             ToMount::Reclaim(inos) => Is::Reclaim(v1::Reclaim { session: 0, inos: inos.into_wire() }),
             ToMount::Again => Is::Again(v1::Unit {}),
@@ -226,6 +231,9 @@ impl TryFrom<v1::ToMount> for ToMount {
                 // Nodes of an older build send no date.
                 let date = if lease.date.is_some() { need(lease.date, "lease.date")? } else { Stamp::default() };
                 ToMount::Lease { sent: lease.sent, lasts: lease.lasts, date, delegates: lease.delegates }
+            }
+            Is::Kept(v1::Handover { id, objects }) => {
+                ToMount::Kept { id, objects: read_objects(objects.unwrap_or_default())? }
             }
             Is::Recall(objects) => ToMount::Recall(read_objects(objects)?),
             Is::Reclaim(reclaim) => ToMount::Reclaim(need(reclaim.inos, "reclaim")?),

@@ -93,6 +93,8 @@ pub enum Planted {
     MadeNameKept,
     /// A kernel keeps the attributes of an object that was made ahead for a second longer than it may.
     MadeAttributesKept,
+    /// A mount keeps copies after a return, though its node does not list them.
+    KeptUnlisted,
 }
 
 impl Planted {
@@ -132,7 +134,7 @@ impl Planted {
     ];
 
     /// The mistakes that need a plan with mounts that work ahead.
-    pub const AHEAD: [Planted; 12] = [
+    pub const AHEAD: [Planted; 13] = [
         Planted::ReturnOvertakes,
         Planted::ReaderIgnoresHolder,
         Planted::LeaderForgetsHolders,
@@ -145,6 +147,7 @@ impl Planted {
         Planted::LocksStayAtMount,
         Planted::MadeNameKept,
         Planted::MadeAttributesKept,
+        Planted::KeptUnlisted,
     ];
 
     pub fn name(self) -> &'static str {
@@ -193,6 +196,7 @@ impl Planted {
             Planted::LocksStayAtMount => "locks-stay-at-mount",
             Planted::MadeNameKept => "made-name-kept",
             Planted::MadeAttributesKept => "made-attributes-kept",
+            Planted::KeptUnlisted => "kept-unlisted",
         }
     }
 

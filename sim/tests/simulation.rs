@@ -80,6 +80,7 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
     for kind in [
         "change made ahead",
         "delegations recalled",
+        "copies handed over",
         "delegations revoked",
         "change after its revocation",
         "change lost with a session",

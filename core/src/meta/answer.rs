@@ -70,6 +70,8 @@ pub struct Terms {
     pub has_locks: bool,
     /// Whether large directories can be delegated.
     pub has_large: bool,
+    /// Whether a holder can keep copies of the objects that it returns.
+    pub has_handover: bool,
 }
 
 /// An entry of a listing. The caller adds `.` and `..` itself.

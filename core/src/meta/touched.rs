@@ -45,8 +45,8 @@ impl Op {
                 let inos = op.delegates().into_iter().flatten();
                 touched.extend(inos.flat_map(|ino| Object::all_of(*ino)).map(|all| all.start))
             }
-            // Nobody has copies of delegated objects. But a command that has looked up a name in a delegated directory may
-            // have found the wrong object, and must not be applied after the return.
+            // Only its holder has copies of a delegated object. But a command that has looked up a name in a delegated
+            // directory may have found the wrong object, and must not be applied after the return.
             Op::Return(op) => touched.extend(op.dirs.iter().copied().map(Object::all_names)),
             Op::Replay(_) | Op::Reserve(_) | Op::Forward(_) => {}
             Op::SetAttr(op) => {

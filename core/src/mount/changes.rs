@@ -16,9 +16,7 @@ use crate::meta::Op;
 use crate::meta::ops::GetTerms;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, Object};
-
-/// The most copies of leaving objects that one step drops. All programs wait meanwhile.
-const LET_GO_AT_ONCE: usize = 32_768;
+use std::collections::BTreeSet;
 
 impl MountMachine {
     /// Goes on with a call that needs a command or a slice.
@@ -204,24 +202,13 @@ impl MountMachine {
         std::mem::take(&mut self.calls.parked).into_iter().for_each(|id| self.fetch(id));
     }
 
-    /// Returns the leaving objects that the kernel has forgotten.
-    pub(super) fn return_delegations(&mut self) {
-        let leaving = self.delegations.ready_to_leave(self.now);
-        if !leaving.is_empty() {
-            let forgotten = self.with_kernel(|kernel, mount| kernel.let_go(leaving, LET_GO_AT_ONCE, mount));
-            for command in self.delegations.leave(&forgotten) {
-                self.journal.push(JOURNAL, Cred::ROOT, command.into());
-            }
-        }
-    }
-
     /// Drops the delegations and the journal of a session that is over. Returns the objects whose changes may be lost,
     /// and the calls that fail because they come after these changes.
     pub(super) fn lose_journal(&mut self) -> (Vec<Ino>, Vec<CallId>) {
         self.session.withdraw_question(RENEWAL);
         let (unsaved, waited) = self.journal.end();
         let delegated = self.delegations.end(&unsaved);
-        self.with_kernel(|kernel, mount| kernel.let_go(delegated, usize::MAX, mount));
+        self.with_kernel(|kernel, mount| kernel.let_go(delegated, &BTreeSet::new(), usize::MAX, mount));
 
         self.calls.parked.extend(waited);
         let fails = |id: &CallId| !unsaved.is_empty() && !self.calls.get(*id).is_none_or(Running::only_reads);

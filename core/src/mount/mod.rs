@@ -19,7 +19,7 @@
 //! Fetched data outlives the call that asked for it only under a copy ([`copies`]). Every other answer comes from the
 //! node. A change waits for the log, unless its objects are delegated to this mount ([`delegations`]): then everybody
 //! else waits for the [`journal`]. So every call takes effect at one moment between its start and its end.
-//! [`questions`], [`reads`] and [`changes`] have the ways through the machine.
+//! [`questions`], [`reads`], [`changes`] and [`returns`] have the ways through the machine.
 //!
 //! The machine owns the order of the steps, and no rules. Each part is given what it needs, and returns what should
 //! happen next. A part may use those to its left:
@@ -48,6 +48,7 @@ mod questions;
 mod read_ahead;
 mod reads;
 mod records;
+mod returns;
 mod session;
 mod tick;
 mod told;
@@ -417,6 +418,7 @@ impl MountMachine {
                 self.journal.flush();
                 self.return_delegations();
             }
+            ToMount::Kept { id, objects } => self.copies_kept(id, &objects),
             ToMount::LockCame { ticket } => self.ask_for_grant(CallId(ticket)),
             ToMount::LocksBroken { ino } => self.locks_broken(ino),
             ToMount::WhoHolds { round, inos } => {

@@ -9,23 +9,15 @@ use super::call::{CallId, Want};
 use super::kernel::Kernel;
 use super::session::Question;
 use super::under_way::{LOADING, READ_AHEAD, RENEWAL};
-use crate::meta::ops::{Lookup, LookupName, Open};
+use crate::meta::ops::{Lookup, LookupName};
 use crate::meta::{Answer, Fact, Key, Query, Record, Value};
 use crate::session::Reply;
 use crate::types::{Cred, Ino, Kind, Name, Object};
-
-/// A file is long if only this many like it fit into the cache: 1 MiB by default. Shorter ones are cheap to read again.
-const LONG_FILES_IN_CACHE: usize = 256;
 
 impl MountMachine {
     pub(super) fn ask(&mut self, id: CallId, cred: Cred, query: Query) {
         let (now, subject) = (self.now, query.subject());
         if subject.is_some_and(|ino| self.delegations.records.holds_up_questions(ino)) {
-            return self.park(id);
-        }
-        if let Some(file) = self.file_to_return_before(&query) {
-            self.delegations.give_up(file, now);
-            self.return_delegations();
             return self.park(id);
         }
         let reads_pages = self.calls.get(id).and_then(|running| running.call.reads_pages());
@@ -54,15 +46,6 @@ impl MountMachine {
         if !self.journal.wait(id, query.subject()) {
             self.ask_for_program(id, cred, query);
         }
-    }
-
-    /// Returns the delegated file that a question opens for reading, if the file is long and nobody writes to it. The
-    /// kernel's pages end with a delegation, while a node's copy keeps them even when other mounts read the file too.
-    fn file_to_return_before(&self, query: &Query) -> Option<Ino> {
-        let &Query::Open(Open { ino, write: false, .. }) = query else { return None };
-        let long = (self.copies.caching.bytes / LONG_FILES_IN_CACHE) as u64;
-        let file = self.delegations.records.inode(ino)?;
-        (file.kind == Kind::File && file.size >= long && !self.handles.write(ino)).then_some(ino)
     }
 
     /// Whether a guess under way will probably answer this question.

@@ -93,6 +93,9 @@ pub(crate) const REFUSES_AFTER_RETURN: u32 = 21;
 /// The first version in which that holds for the directories above the object too.
 pub(crate) const RETURNS_GATES: u32 = 22;
 
+/// The first version in which a holder can keep copies of the objects that it returns.
+pub(crate) const HANDS_OVER: u32 = 22;
+
 /// The newest version whose rules this build has.
 pub const NEWEST: u32 = RETURNS_GATES;
 

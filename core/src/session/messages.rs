@@ -21,6 +21,8 @@ pub enum ToNode {
     Renew { sent: u64 },
     /// The mount gives up these copies without a recall. Its kernel has dropped everything that came from them.
     GaveBack(Vec<Object>),
+    /// The mount wants to keep copies of these delegated objects after their return. The answer is [`ToMount::Kept`].
+    Keep { id: u64, objects: Vec<Object> },
     /// The answer to a recall: the mount and its kernel have dropped these copies.
     Returned(Vec<Object>),
     /// The mount has no copies: its lease expired, or it is new.
@@ -44,6 +46,7 @@ impl ToNode {
             ToNode::Ask { .. } => "ask",
             ToNode::Renew { .. } => "renew",
             ToNode::GaveBack(_) => "gave_back",
+            ToNode::Keep { .. } => "keep",
             ToNode::Returned(_) => "returned",
             ToNode::Empty => "empty",
             ToNode::Alive => "alive",
@@ -66,6 +69,7 @@ impl ToMount {
             ToMount::Lease { .. } => "lease",
             ToMount::Recall(_) => "recall",
             ToMount::Reclaim(_) => "reclaim",
+            ToMount::Kept { .. } => "kept",
             ToMount::Again => "again",
             ToMount::WhoHolds { .. } => "who_holds",
             ToMount::WhoUses { .. } => "who_uses",
@@ -113,6 +117,11 @@ pub enum ToMount {
     Recall(Vec<Object>),
     /// Somebody waits for these delegated objects. The mount sends its journal, and returns them.
     Reclaim(Vec<Ino>),
+    /// The objects of a [`ToNode::Keep`] of which the mount has copies from now on, while its lease lasts.
+    Kept {
+        id: u64,
+        objects: Vec<Object>,
+    },
     /// A message to the leader was lost. The mount sends all unanswered commands and queries again.
     Again,
     /// Asks which of these orphans the mount has open.

@@ -20,6 +20,8 @@ pub(super) struct Mistakes {
     gone: Option<u64>,
     /// The copies that came with listed files, and that a recall will miss.
     listed: BTreeSet<Object>,
+    /// The copies that the mount wants to keep, and that its node was not told of.
+    offered: Vec<Object>,
 }
 
 /// The numbers that [`Planted::CommandTwice`] has changed.
@@ -112,12 +114,18 @@ impl Mistakes {
                 }
                 ToMount::Replies(replies)
             }
+            (Planted::KeptUnlisted, ToMount::Kept { id, .. }) => {
+                ToMount::Kept { id, objects: std::mem::take(&mut self.offered) }
+            }
             (_, message) => message,
         };
         Heard::PassOn(vec![message])
     }
 
     pub(super) fn say(&mut self, scene: &mut Scene, planted: Planted, mut message: ToNode) -> ToNode {
+        if let (Planted::KeptUnlisted, ToNode::Keep { objects, .. }) = (planted, &mut message) {
+            self.offered.append(objects);
+        }
         let ToNode::Commands(commands) = &mut message else { return message };
         match planted {
             Planted::CommandTwice => return self.twice.say(message),

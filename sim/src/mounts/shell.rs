@@ -159,6 +159,7 @@ impl Shell {
             ToMount::Answer { facts, .. } if !facts.is_empty() => scene.count("copies given"),
             ToMount::Lease { .. } => self.leased_at = scene.now,
             ToMount::Reclaim(_) => scene.count("delegations recalled"),
+            ToMount::Kept { objects, .. } if !objects.is_empty() => scene.count("copies handed over"),
             ToMount::Recall(_) => scene.count("copies recalled"),
             _ => {}
         }

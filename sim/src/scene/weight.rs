@@ -95,6 +95,7 @@ fn weigh_to_node(message: &ToNode) -> u64 {
         ToNode::Renew { sent } => 7 + (sent << 4),
         ToNode::GaveBack(objects) => 8 + ((objects.len() as u64) << 4),
         ToNode::Returned(objects) => 9 + ((objects.len() as u64) << 4),
+        ToNode::Keep { objects, .. } => 12 + ((objects.len() as u64) << 4),
         ToNode::Empty => 10,
     }
 }
@@ -108,6 +109,7 @@ fn weigh_to_mount(message: &ToMount) -> u64 {
             11 + left.iter().map(|(number, facts)| (number << 4) + ((facts.len() as u64) << 40)).sum::<u64>()
         }
         ToMount::Answer { id, facts, .. } => 4 + (id << 4) + ((facts.len() as u64) << 40),
+        ToMount::Kept { objects, .. } => 13 + ((objects.len() as u64) << 4),
         ToMount::Again => 5,
         ToMount::WhoHolds { round, .. } => 6 + (round << 4),
         ToMount::WhoUses { question, .. } => 12 + (question << 4),

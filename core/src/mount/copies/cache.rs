@@ -51,6 +51,10 @@ impl Cache {
         self.held.get(object).is_some_and(|held| held.is_own)
     }
 
+    pub(crate) fn is_handed_over(&self, object: &Object) -> bool {
+        self.held.get(object).is_some_and(|held| held.is_handed_over)
+    }
+
     /// Whether there are copies of this name, and of the rights and the whole of its file.
     pub(crate) fn holds_all_of(&self, name: &Object, file: Ino) -> bool {
         let ordinary = || [name, &Object::Whole(file), &Object::Rights(file)].into_iter().all(|one| self.holds(one));

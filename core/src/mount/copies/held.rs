@@ -21,6 +21,8 @@ pub(crate) struct Held {
     pub(crate) fresh: bool,
     /// Whether the mount gave itself this copy of a delegated object, so that no node lists it.
     pub(crate) is_own: bool,
+    /// Whether the node has confirmed that it lists this copy of a delegated object.
+    pub(super) is_handed_over: bool,
 }
 
 /// The times of a copy, and those for which the kernel may know something of its object.
@@ -75,6 +77,7 @@ impl Held {
 
     pub(crate) fn forget_records(&mut self) {
         self.values.clear();
+        self.pages.clear();
     }
 
     /// Keeps a record, in place of an older one of the same part. If the records take more than `room` bytes, the

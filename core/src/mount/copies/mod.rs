@@ -230,6 +230,18 @@ impl Copies {
         }
     }
 
+    /// Notes that the node lists these copies of delegated objects, as it says in its answer to a message.
+    pub(super) fn handed_over(&mut self, said: u64, objects: &[Object]) {
+        if !self.messages.is_answered(said) {
+            return;
+        }
+        for object in objects.iter().filter(|object| !self.messages.are_giving_back(object)) {
+            if let Some(held) = self.cache.get_mut(object) {
+                (held.is_own, held.is_handed_over) = (false, true);
+            }
+        }
+    }
+
     /// Notes the copies that come ahead of the replies to this mount's commands.
     pub(super) fn come_ahead(&mut self, left: Vec<(u64, Vec<Fact>)>) {
         self.left.extend(left);

@@ -95,11 +95,19 @@ impl Delegations {
         self.leaving.difference(&self.records.pinned).copied().take_while(|_| now >= self.closed_until).collect()
     }
 
+    /// Whether the copies of an object may outlive its delegation. Others may have changed it after a gap in the lease.
+    pub(crate) fn may_hand_over(&self, ino: Ino) -> bool {
+        self.lease.terms.has_handover
+            && !self.records.are_closed
+            && self.records.inode(ino).is_some_and(|inode| inode.nlink > 0)
+    }
+
     /// Drops the records of these objects. Returns the commands that return them.
     pub(crate) fn leave(&mut self, inos: &[Ino]) -> Vec<Return> {
         for ino in inos {
             self.leaving.remove(ino);
             self.loading.left(*ino);
+            self.handover.left(*ino);
             self.parents.extend(self.records.inode(*ino).map(|inode| (*ino, inode.parent)));
         }
         let command = |inos: &[Ino]| {

@@ -4,19 +4,20 @@
 //! how a change is made: it is predicted, it asks for a delegation first, or it goes to the log and waits.
 //!
 //! ```text
-//!   made here, or changed twice --> held --recalled, unused--> leaving --the kernel has forgotten it--> Return
+//!   made here, or changed twice --> held --recalled, unused--> leaving --handed over, or forgotten--> Return
 //!                                   |  ^
 //!                           Forward v  | its reply
 //!                                  pinned
 //! ```
 //! A leaving object is still used, but the kernel may keep nothing new of it. [`requests`] chooses the objects to ask for,
-//! and [`loading`] gets the names of large directories.
+//! [`loading`] gets the names of large directories, and a [`handover`] lets the kernel keep what it knows.
 //!
 //! Invariants:
 //! * records are used only while the lease lasts. If it ends, everything is returned;
 //! * one command at a time pins an object, and nothing else uses or returns the object meanwhile.
 
 mod habits;
+mod handover;
 mod lease;
 mod leaving;
 mod loading;
@@ -37,6 +38,7 @@ use crate::meta::{Answer, Inode, Key, Memory, Op, Value, delegation};
 use crate::session::Reply;
 use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Version};
 use habits::Habits;
+use handover::Handover;
 use lease::Lease;
 use loading::Loading;
 use losses::Losses;
@@ -59,6 +61,7 @@ pub(super) struct Delegations {
     pub(super) lease: Lease,
     pub(super) losses: Losses,
     pub(super) loading: Loading,
+    pub(super) handover: Handover,
     habits: Habits,
     /// The reserved inode numbers that were not used yet, and the time from which more may be asked for.
     numbers: VecDeque<Range<u64>>,

@@ -206,7 +206,12 @@ impl Journal {
     }
 
     pub(super) fn has_changes_of(&self, ino: Ino) -> bool {
-        self.last_change_of(ino) > self.applied
+        self.waiting_change_of(ino).is_some()
+    }
+
+    /// Returns the position of an object's last change, unless that is applied.
+    pub(super) fn waiting_change_of(&self, ino: Ino) -> Option<u64> {
+        Some(self.last_change_of(ino)).filter(|position| *position > self.applied)
     }
 
     fn last_change_of(&self, ino: Ino) -> u64 {

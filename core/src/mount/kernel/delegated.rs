@@ -1,12 +1,21 @@
 //! # Delegated objects in the kernel
 //!
 //! No node gives copies of a delegated object. The mount gives them to itself, so that the kernel keeps and forgets such
-//! an object by the usual rules. The mount also recalls these copies by itself: before a change, and before the return.
+//! an object by the usual rules. The mount also recalls these copies by itself: before a change, and before the return,
+//! unless it has handed them over to its node.
 
 use super::{Context, Kernel};
 use crate::meta::Op;
+use crate::mount::copies::{Copies, Held};
 use crate::mount::io::Output;
 use crate::types::{Ino, Object};
+use std::collections::BTreeSet;
+
+/// Returns the copies of an object that have to end with its delegation.
+fn to_drop(ino: Ino, settled: &BTreeSet<Ino>, copies: &Copies) -> impl Iterator<Item = Object> {
+    let is_settled = settled.contains(&ino);
+    copies.cache.objects_of(ino).filter(move |object| !(is_settled && copies.cache.is_handed_over(object)))
+}
 
 impl Kernel {
     /// Has the kernel forget what an operation changes of a delegated object. Returns whether that is done.
@@ -48,11 +57,24 @@ impl Kernel {
         self.changed.extend(inos.iter().map(|ino| (*ino, mount.now)));
     }
 
-    /// Has the kernel forget these objects, as far as that takes `most` copies. Returns those of which it knows nothing
-    /// any more. The names of listed files stay: they have not changed, and the node still has them on its list.
-    pub(crate) fn let_go(&mut self, mut inos: Vec<Ino>, most: usize, mount: &mut Context<'_>) -> Vec<Ino> {
+    /// Whether the kernel may know something under the copy of this object.
+    pub(crate) fn knows(&self, object: &Object, mount: &Context<'_>) -> bool {
+        mount.copies.cache.times(object).is_some_and(|times| !times.are_over(mount.now))
+            || matches!(object, Object::Whole(ino) if self.pages.may_have(*ino, mount.programs))
+    }
+
+    /// Has the kernel forget these objects, as far as that takes `most` copies. Returns those that can be returned.
+    /// The names of listed files stay: they have not changed, and the node still has them on its list. So do the
+    /// copies of `settled` objects that were handed over.
+    pub(crate) fn let_go(
+        &mut self,
+        mut inos: Vec<Ino>,
+        settled: &BTreeSet<Ino>,
+        most: usize,
+        mount: &mut Context<'_>,
+    ) -> Vec<Ino> {
         let mut free = Vec::new();
-        let objects = Vec::from_iter(inos.iter().flat_map(|ino| mount.copies.cache.objects_of(*ino)).take(most));
+        let objects = Vec::from_iter(inos.iter().flat_map(|ino| to_drop(*ino, settled, mount.copies)).take(most));
         for object in objects {
             // A name may have gone with the rights of its object.
             let (is_held, is_own) = (mount.copies.cache.holds(&object), mount.copies.cache.is_own(&object));
@@ -63,8 +85,12 @@ impl Kernel {
         mount.copies.give_back(free, mount.out);
         self.tell(mount);
         self.give_back_rights(mount);
-        inos.retain(|ino| mount.copies.cache.objects_of(*ino).next().is_none());
+        inos.retain(|ino| to_drop(*ino, settled, mount.copies).next().is_none());
         inos.retain(|ino| Object::all_of(*ino).into_iter().all(|all| self.leaving.range(all).next().is_none()));
+        // Only the records of names have followed the mount's changes.
+        for object in inos.iter().flat_map(|ino| [Object::Whole(*ino), Object::Rights(*ino)]) {
+            mount.copies.cache.get_mut(&object).into_iter().for_each(Held::forget_records);
+        }
         inos
     }
 

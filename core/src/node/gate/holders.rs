@@ -95,6 +95,7 @@ impl Holders {
             has_rules: matches!(view.get(&Key::Rules), Ok(Some(Value::Rules(rules))) if !rules.0.is_empty()),
             has_locks: here.state.delegates_locks(),
             has_large: here.state.delegates_large(),
+            has_handover: here.state.hands_over(),
         }
     }
 

@@ -110,9 +110,35 @@ impl Gate {
     }
 
     fn may_lend(&mut self, object: &Object, here: &Here, has_token: impl FnOnce(&mut Tokens, Ino) -> bool) -> bool {
+        here.state.holder(object.ino()).is_none() && self.can_recall(object, here, has_token)
+    }
+
+    /// Lists a holder's copies of its delegated objects, and returns those that could be listed. A node that does not
+    /// lead requests no token for this.
+    pub(in crate::node) fn let_keep(
+        &mut self,
+        (conn, session): (Conn, Option<SessionId>),
+        mut objects: Vec<Object>,
+        here: &Here,
+        out: &mut Outbox,
+    ) -> Vec<Object> {
+        let (now, Some(session)) = (here.mono(), session) else { return Vec::new() };
+        let has_token = |tokens: &mut Tokens, ino| {
+            (tokens.lies_at_root(ino) || tokens.holds(ino)) && tokens.share(ino, CopyUse::Saves, now)
+        };
+        out.load.keys += objects.len();
+        objects.retain(|object| {
+            here.state.holder(object.ino()) == Some(session)
+                && self.can_recall(object, here, has_token)
+                && self.copies.give(conn, object, CopyUse::Saves, now)
+        });
+        objects
+    }
+
+    /// Whether every later change of an object would wait for a copy that is listed now.
+    fn can_recall(&mut self, object: &Object, here: &Here, has_token: impl FnOnce(&mut Tokens, Ino) -> bool) -> bool {
         let ino = object.ino();
-        here.state.holder(ino).is_none()
-            && has_token(&mut self.tokens, ino)
+        has_token(&mut self.tokens, ino)
             && self.tokens.is_current(ino, here.applied())
             && !self.admission.is_changing(object)
     }

@@ -6,7 +6,7 @@ use crate::node::io::{Conn, Output};
 use crate::node::mounts::Greeted;
 use crate::node::outbox::Outbox;
 use crate::protocol::{Item, ToPeer};
-use crate::session::ToNode;
+use crate::session::{ToMount, ToNode};
 use crate::types::{Ino, SessionId};
 
 impl Parts {
@@ -31,6 +31,10 @@ impl Parts {
                 }
             }
             ToNode::GaveBack(objects) => self.gate.gave_back(conn, &objects, here),
+            ToNode::Keep { id, objects } => {
+                let objects = self.gate.let_keep((conn, self.mounts.session_of(conn)), objects, here, out);
+                out.tell(conn, ToMount::Kept { id, objects });
+            }
             ToNode::Returned(objects) => self.gate.returned(conn, &objects, here),
             ToNode::Empty => self.gate.has_none(conn),
             message => {

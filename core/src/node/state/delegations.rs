@@ -5,7 +5,7 @@ use crate::limits::SESSION_WINDOW_BYTES;
 use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
-use crate::protocol::{DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, Item, REVOKES_SOME};
+use crate::protocol::{DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, HANDS_OVER, Item, REVOKES_SOME};
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::View;
 use std::collections::BTreeMap;
@@ -25,6 +25,11 @@ impl State {
     /// Whether the version in force delegates large directories.
     pub(in crate::node) fn delegates_large(&self) -> bool {
         self.in_force >= Some(DELEGATES_LARGE)
+    }
+
+    /// Whether the version in force lets a holder keep copies of the objects that it returns.
+    pub(in crate::node) fn hands_over(&self) -> bool {
+        self.in_force >= Some(HANDS_OVER)
     }
 
     /// Whether the version in force revokes delegations of sessions that are alive.

@@ -165,9 +165,11 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
         ino().prop_map(Answer::Reserved),
         (attr(), blob(0, 200))
             .prop_map(|(attr, records)| Answer::Records { answer: Box::new(Answer::Attr(attr)), records }),
-        (any::<(u64, bool, bool, bool)>(), stamp()).prop_map(|((lasts, has_rules, has_locks, has_large), date)| {
-            Answer::Terms(Terms { lasts, date, has_rules, has_locks, has_large })
-        }),
+        (any::<(u64, bool, bool, bool, bool)>(), stamp()).prop_map(
+            |((lasts, has_rules, has_locks, has_large, has_handover), date)| {
+                Answer::Terms(Terms { lasts, date, has_rules, has_locks, has_large, has_handover })
+            }
+        ),
         blob(0, 200).prop_map(Answer::Xattr),
         blob(0, 200).prop_map(Answer::XattrNames),
         any::<[u64; 4]>().prop_map(|[inodes, allocated, total, free]| Answer::StatFs(StatFs {
@@ -254,6 +256,7 @@ pub(crate) fn to_node() -> impl Strategy<Value = ToNode> {
         }),
         any::<u64>().prop_map(|sent| ToNode::Renew { sent }),
         vec(object(), 0..5).prop_map(ToNode::GaveBack),
+        (any::<u64>(), vec(object(), 0..5)).prop_map(|(id, objects)| ToNode::Keep { id, objects }),
         vec(object(), 0..5).prop_map(ToNode::Returned),
         Just(ToNode::Empty),
         Just(ToNode::Alive),
@@ -282,6 +285,7 @@ pub(crate) fn to_mount() -> impl Strategy<Value = ToMount> {
         }),
         inos().prop_map(ToMount::Reclaim),
         vec(object(), 0..5).prop_map(ToMount::Recall),
+        (any::<u64>(), vec(object(), 0..5)).prop_map(|(id, objects)| ToMount::Kept { id, objects }),
         Just(ToMount::Again),
         (any::<u64>(), inos()).prop_map(|(round, inos)| ToMount::WhoHolds { round, inos }),
         any::<u64>().prop_map(|ticket| ToMount::LockCame { ticket }),

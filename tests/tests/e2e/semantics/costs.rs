@@ -193,7 +193,6 @@ fn a_holder_looks_at_its_own_files_without_a_message() {
     });
 }
 
-/// The return of a delegation drops the kernel's pages, so a long file has to go back before it is read.
 #[test]
 fn a_long_file_stays_in_its_writers_kernel_when_another_mount_reads_it() {
     go_first();

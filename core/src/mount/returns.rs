@@ -1,0 +1,58 @@
+//! The way of a leaving object through the machine: its copies go to the node or out of the kernel, and then the object
+//! is returned.
+
+use super::MountMachine;
+use super::io::Output;
+use super::under_way::JOURNAL;
+use crate::session::ToNode;
+use crate::types::{Cred, Ino, Object};
+
+/// The most copies of leaving objects that one step looks at. All programs wait meanwhile.
+const LOOKED_AT_ONCE: usize = 32_768;
+/// The most copies that one message offers, and the most such messages in one step.
+const OFFERED_AT_ONCE: usize = 4_096;
+const OFFERS_MAX: usize = 4;
+
+impl MountMachine {
+    /// Returns the leaving objects whose copies were all handed over or dropped.
+    pub(super) fn return_delegations(&mut self) {
+        let mut leaving = self.delegations.ready_to_leave(self.now);
+        if leaving.is_empty() {
+            return;
+        }
+        self.offer_copies(&leaving);
+        let (delegations, journal) = (&self.delegations, &self.journal);
+        let waits = |ino| delegations.handover.waits(ino, journal.waiting_change_of(ino), self.now);
+        leaving.retain(|ino| !(waits(*ino) && delegations.may_hand_over(*ino)));
+        let is_settled = |ino: &Ino| delegations.may_hand_over(*ino) && !journal.has_changes_of(*ino);
+        let settled = leaving.iter().copied().filter(is_settled).collect();
+        let free = self.with_kernel(|kernel, mount| kernel.let_go(leaving, &settled, LOOKED_AT_ONCE, mount));
+        for command in self.delegations.leave(&free) {
+            self.journal.push(JOURNAL, Cred::ROOT, command.into());
+        }
+    }
+
+    /// Asks the node to list the copies under which the kernel knows objects that have just begun to leave.
+    fn offer_copies(&mut self, leaving: &[Ino]) {
+        let (delegations, is_up) = (&mut self.delegations, self.session.is_up());
+        let new = leaving
+            .iter()
+            .filter(|ino| delegations.handover.begins(**ino) && is_up && delegations.may_hand_over(**ino));
+        let mut copies = Vec::from_iter(new.flat_map(|ino| self.copies.cache.objects_of(*ino)).take(LOOKED_AT_ONCE));
+        self.with_kernel(|kernel, mount| copies.retain(|object| kernel.knows(object, mount)));
+        for objects in copies.chunks(OFFERED_AT_ONCE).take(OFFERS_MAX) {
+            let id = self.copies.says();
+            for ino in objects.iter().map(Object::ino) {
+                self.delegations.handover.offered(ino, id, self.journal.waiting_change_of(ino), self.now);
+            }
+            self.out.push(Output::Tell(ToNode::Keep { id, objects: objects.to_vec() }));
+            self.journal.flush();
+        }
+    }
+
+    pub(super) fn copies_kept(&mut self, id: u64, objects: &[Object]) {
+        self.copies.handed_over(id, objects);
+        self.delegations.handover.answered(id);
+        self.return_delegations();
+    }
+}
