@@ -89,7 +89,7 @@ impl World {
         Ok(answer)
     }
 
-    pub(super) fn ask(&self, cred: &Cred, query: impl Into<Query>) -> Result<Answer, Stop> {
+    pub(crate) fn ask(&self, cred: &Cred, query: impl Into<Query>) -> Result<Answer, Stop> {
         let mut txn = self.txn();
         let query = query.into();
         let answer = query.run(&mut txn, cred);

@@ -11,6 +11,7 @@ use super::call::{Call, CallId, Done, Running};
 use super::delegations::{Change, Outcome, Report};
 use super::io::{Durable, Output};
 use super::kernel::FEW_LEAVING;
+use super::layouts::Layouts;
 use super::under_way::{JOURNAL, LOADING, RENEWAL};
 use crate::meta::Op;
 use crate::meta::ops::GetTerms;
@@ -46,6 +47,7 @@ impl MountMachine {
                 if let Some(request) = self.delegations.ask_ahead_of(&op, &self.copies, now) {
                     self.journal.push(JOURNAL, Cred::ROOT, request);
                 }
+                self.keep_written(&change);
                 self.change_ahead(id, cred, change, used);
             }
             Outcome::Fails(errno) => self.finish(id, Err(errno)),
@@ -207,6 +209,7 @@ impl MountMachine {
     pub(super) fn lose_journal(&mut self) -> (Vec<Ino>, Vec<CallId>) {
         self.session.withdraw_question(RENEWAL);
         let (unsaved, waited) = self.journal.end();
+        self.read_ahead.layouts = Layouts::default();
         let delegated = self.delegations.end(&unsaved);
         self.with_kernel(|kernel, mount| kernel.let_go(delegated, &BTreeSet::new(), usize::MAX, mount));
 

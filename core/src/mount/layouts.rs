@@ -1,19 +1,27 @@
-//! # Layouts that were asked for ahead
+//! # Layouts that were asked for ahead, or follow from the mount's writes
 //!
 //! A layout says where a part of a file lies, and has the bytes themselves if they are short. It names the version of
 //! the file's content, and stays true for that version for ever. So a layout needs no copy of its own: it answers a
 //! read while the mount's copy of the inode, or its own record, has the same version.
 //!
+//! A holder also keeps the bytes of the short files that it writes ahead, so that reading them needs no commit. If such a
+//! write is lost, another mount may give its version to other bytes. So these layouts end with the session, and answer
+//! for a returned file only when its changes are applied.
+//!
 //! Slices move without notice. After a read has missed one, the mount drops all layouts.
 
+use crate::limits::INLINE_WRITE_MAX;
 use crate::meta::ops::ReadLayout;
 use crate::meta::{Inode, Layout, Piece, PieceSource};
 use crate::types::{Ino, Kind};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The part of a file that one layout covers. It begins at a multiple of this size.
 pub(super) const WINDOW: u64 = 1 << 20;
+/// The part of a file whose layouts each write goes through.
+const CARRIED_MAX: u64 = 64 * WINDOW;
 
 /// A file, and the offset of a window.
 pub(super) type Window = (Ino, u64);
@@ -33,14 +41,57 @@ pub(super) struct Layouts {
 impl Layouts {
     /// Keeps a layout. All of them together take about `room` bytes at most.
     pub(super) fn keep(&mut self, window: Window, mut layout: Layout, room: usize) {
-        let mut weight = 2 * (size_of::<(Window, Layout)>() + size_of_val(&layout.pieces[..]));
         for piece in &mut layout.pieces {
             if let PieceSource::Inline(bytes) = &mut piece.source {
                 // The bytes would keep their whole receive buffer in memory.
                 *bytes = Bytes::copy_from_slice(bytes);
-                weight += bytes.len();
             }
         }
+        self.insert(window, layout, room);
+    }
+
+    /// Follows a write. A short file's bytes are kept if those before the write are known, and a longer file keeps the
+    /// layouts that the write does not touch.
+    pub(super) fn written(
+        &mut self,
+        (ino, offset, data): (Ino, u64, &[u8]),
+        [before, after]: [&Inode; 2],
+        room: usize,
+    ) {
+        if after.size > INLINE_WRITE_MAX as u64 {
+            return self.carry_over(ino, offset..offset + data.len() as u64, [before, after]);
+        }
+        let known = self.remove((ino, 0)).filter(|layout| is_of(layout, before));
+        let mut bytes = known.map(first_bytes).unwrap_or_default();
+        if bytes.len() as u64 == before.size {
+            bytes.reserve_exact((after.size - before.size) as usize);
+            bytes.resize(after.size as usize, 0);
+            bytes[offset as usize..][..data.len()].copy_from_slice(data);
+            let pieces = vec![Piece { len: after.size, source: PieceSource::Inline(bytes.into_boxed_slice().into()) }];
+            self.insert((ino, 0), Layout { size: after.size, content: after.content, pieces }, room);
+        }
+    }
+
+    fn carry_over(&mut self, ino: Ino, written: Range<u64>, [before, after]: [&Inode; 2]) {
+        if before.size <= INLINE_WRITE_MAX as u64 {
+            self.remove((ino, 0));
+        }
+        let windows = (ino, 0)..(ino, CARRIED_MAX);
+        for (&(_, start), layout) in self.newer.range_mut(windows.clone()).chain(self.older.range_mut(windows)) {
+            if is_of(layout, before) && (written.end <= start || start + WINDOW <= written.start) {
+                (layout.content, layout.size) = (after.content, after.size);
+            }
+        }
+    }
+
+    fn remove(&mut self, window: Window) -> Option<Layout> {
+        let older = self.older.remove(&window);
+        self.newer.remove(&window).inspect(|layout| self.newer_bytes -= weight(layout)).or(older)
+    }
+
+    fn insert(&mut self, window: Window, layout: Layout, room: usize) {
+        self.remove(window);
+        let weight = weight(&layout);
         if self.newer_bytes + weight > room / 2 {
             (self.older, self.newer_bytes) = (std::mem::take(&mut self.newer), 0);
         }
@@ -51,7 +102,7 @@ impl Layouts {
     /// Returns the layout of a window, if it belongs to this version of the file.
     pub(super) fn get(&self, window: Window, inode: &Inode) -> Option<&Layout> {
         let layout = self.newer.get(&window).or_else(|| self.older.get(&window));
-        layout.filter(|layout| (layout.content, layout.size) == (inode.content, inode.size))
+        layout.filter(|layout| is_of(layout, inode))
     }
 
     /// Answers a question about a file with this inode. Like a node's answer, the layout may end before the range.
@@ -73,6 +124,29 @@ impl Layouts {
     }
 }
 
+fn is_of(layout: &Layout, inode: &Inode) -> bool {
+    (layout.content, layout.size) == (inode.content, inode.size)
+}
+
+/// Returns the number of bytes that a layout has itself.
+pub(super) fn inline_bytes(layout: &Layout) -> u64 {
+    layout.pieces.iter().filter(|piece| matches!(piece.source, PieceSource::Inline(_))).map(|piece| piece.len).sum()
+}
+
+/// Returns the memory that a layout takes.
+fn weight(layout: &Layout) -> usize {
+    2 * (size_of::<(Window, Layout)>() + size_of_val(&layout.pieces[..])) + inline_bytes(layout) as usize
+}
+
+/// Returns the bytes before a layout's first hole or slice. A single piece is not copied.
+fn first_bytes(layout: Layout) -> Vec<u8> {
+    let inline = |piece: Piece| if let PieceSource::Inline(bytes) = piece.source { Some(bytes) } else { None };
+    let mut pieces = layout.pieces.into_iter().map_while(inline);
+    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
+    pieces.for_each(|next| bytes.extend_from_slice(&next));
+    bytes
+}
+
 fn part_of(piece: &Piece, skipped: u64, len: u64) -> Piece {
     let mut source = piece.source.clone();
     match &mut source {
@@ -81,4 +155,86 @@ fn part_of(piece: &Piece, skipped: u64, len: u64) -> Piece {
         PieceSource::Slice { at, .. } => *at += skipped as u32,
     }
     Piece { len, source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::testing::World;
+    use crate::meta::{Answer, Key, Store, Value};
+    use crate::types::Cred;
+    use proptest::prelude::*;
+
+    const FILE: Ino = Ino(2);
+
+    /// A file in the state, and a mount's layouts of it.
+    struct Both(World, Layouts);
+
+    impl Both {
+        fn new() -> Both {
+            let mut world = World::new();
+            assert_eq!(world.file("file"), FILE);
+            Both(world, Layouts::default())
+        }
+
+        fn inode(&self) -> Inode {
+            let Ok(Some(Value::Inode(inode))) = self.0.store.get(&Key::Inode(FILE)) else { panic!("no inode") };
+            inode
+        }
+
+        fn write(&mut self, offset: u64, data: &[u8]) {
+            let before = self.inode();
+            self.0.write(FILE, offset, data);
+            self.1.written((FILE, offset, data), [&before, &self.inode()], usize::MAX);
+        }
+
+        fn in_state(&self, offset: u64) -> Layout {
+            let read = ReadLayout { ino: FILE, offset, len: WINDOW as u32 };
+            let Ok(Answer::Layout(layout)) = self.0.ask(&Cred::ROOT, read) else { panic!("no layout") };
+            layout
+        }
+
+        fn fetch(&mut self, offset: u64) {
+            self.1.keep((FILE, offset), self.in_state(offset), usize::MAX);
+        }
+
+        fn known(&self, offset: u64) -> Option<Layout> {
+            self.1.answer(&ReadLayout { ino: FILE, offset, len: WINDOW as u32 }, &self.inode())
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_short_file_has_the_bytes_of_the_state(writes in prop::collection::vec((0..20_000u64, 1..9_000usize, any::<bool>()), 1..8)) {
+            let mut both = Both::new();
+            for (number, (offset, len, fetches)) in writes.into_iter().enumerate() {
+                both.write(offset.min(both.inode().size), &vec![number as u8; len]);
+                prop_assert_eq!(both.known(0).map(first_bytes), Some(first_bytes(both.in_state(0))));
+                if fetches {
+                    both.fetch(0);
+                }
+            }
+            prop_assert_eq!(both.1.newer_bytes, weight(&both.1.newer[&(FILE, 0)]));
+        }
+    }
+
+    #[test]
+    fn a_write_does_not_build_on_outdated_bytes() {
+        let mut both = Both::new();
+        both.write(0, b"mine");
+        both.0.write(FILE, 0, b"else");
+        both.write(4, b"more");
+        assert_eq!(both.known(0), None);
+    }
+
+    #[test]
+    fn a_long_file_keeps_the_current_layouts_that_a_write_does_not_touch() {
+        let (mut both, windows) = (Both::new(), [0, 1, 2, 3].map(|number| number * WINDOW));
+        both.write(3 * WINDOW, b"end");
+        both.fetch(0);
+        both.0.write(FILE, 0, b"else");
+        windows[1..].iter().for_each(|offset| both.fetch(*offset));
+        both.write(2 * WINDOW - 1, b"ab");
+        assert_eq!(windows.map(|offset| both.known(offset)), [None, None, None, Some(both.in_state(3 * WINDOW))]);
+    }
 }

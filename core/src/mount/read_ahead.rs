@@ -16,11 +16,11 @@
 
 use super::copies::Copies;
 use super::journal::Journal;
-use super::layouts::{Layouts, WINDOW, Window, window_of};
+use super::layouts::{Layouts, WINDOW, Window, inline_bytes, window_of};
 use super::records::Records;
 use crate::limits::{FILE_SIZE_MAX, INLINE_WRITE_MAX};
 use crate::meta::ops::ReadLayout;
-use crate::meta::{Inode, Layout, PieceSource};
+use crate::meta::{Inode, Layout};
 use crate::types::{Ino, Kind, Version};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -93,7 +93,7 @@ impl<'m> Files<'m> {
 }
 
 /// Returns the memory for layouts: the eighth of the cache that the copies leave free.
-fn room(copies: &Copies) -> usize {
+pub(super) fn room(copies: &Copies) -> usize {
     copies.caching.bytes / 8
 }
 
@@ -180,8 +180,7 @@ impl ReadAhead {
     pub(super) fn answered(&mut self, guess: &ReadLayout, layout: Option<Layout>, copies: &Copies) {
         self.under_way.remove(&window_of(guess));
         let Some(layout) = layout else { return };
-        let inline = layout.pieces.iter().filter(|piece| matches!(piece.source, PieceSource::Inline(_)));
-        if inline.map(|piece| piece.len).sum::<u64>() > SHORT_BYTES_MAX {
+        if inline_bytes(&layout) > SHORT_BYTES_MAX {
             let readers = self.readers.iter_mut().filter(|reader| reader.ino == guess.ino);
             readers.for_each(|reader| reader.began = reader.reached + PAUSE);
             self.jumps.iter_mut().filter(|jumps| jumps.ino == guess.ino).for_each(|jumps| jumps.left = JUMPS_PAUSE);

@@ -2,11 +2,12 @@
 
 use super::MountMachine;
 use super::call::{Call, CallId, parts};
+use super::delegations::Change;
 use super::io::{Output, SliceFault};
-use super::read_ahead::{Files, ReadAhead};
+use super::read_ahead::{Files, ReadAhead, room};
 use super::under_way::READ_AHEAD;
-use crate::meta::ops::ReadLayout;
-use crate::meta::{Answer, Inode, Query};
+use crate::meta::ops::{ReadLayout, Write, WriteAt, WriteData};
+use crate::meta::{Answer, Inode, Key, Op, Query, Value};
 use crate::session::Reply;
 use crate::types::Cred;
 use bytes::Bytes;
@@ -36,12 +37,24 @@ impl MountMachine {
         self.wake();
     }
 
+    /// Keeps the bytes of a write that is about to be made ahead, for later reads.
+    pub(super) fn keep_written(&mut self, change: &Change) {
+        if let &Op::Write(Write { ino, at: WriteAt::Offset(offset), data: WriteData::Inline(ref data), .. }) =
+            &*change.replay.op
+            && let Some(before) = self.delegations.records.inode(ino)
+            && let Some(Some(Value::Inode(after))) = change.records.get(&Key::Inode(ino))
+        {
+            self.read_ahead.layouts.written((ino, offset, data), [before, after], room(&self.copies));
+        }
+    }
+
     /// Answers a question for a layout, if the mount has the file's inode and the layout of that version.
     pub(super) fn known_layout(&mut self, query: &Query) -> Option<Reply> {
         let Query::ReadLayout(read) = query else { return None };
         let answer = |inode: &Inode| self.read_ahead.layouts.answer(read, inode);
         let layout = match self.delegations.records.inode(read.ino) {
             Some(own) => answer(own),
+            None if self.journal.has_changes_of(read.ino) => None,
             None => self.copies.answer_by_inode(read.ino, self.now, answer),
         };
         layout.map(|layout| Reply::Done(Answer::Layout(layout)))

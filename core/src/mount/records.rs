@@ -1,8 +1,8 @@
 //! The records of the objects that are delegated to this mount: their inodes, their locks, and all names of the
 //! directories.
 //!
-//! These records are the truth, and the nodes' state follows them. The mount keeps neither the bytes of files nor
-//! extended attributes: it reads them from a node, when the journal has brought them there.
+//! These records are the truth, and the nodes' state follows them. They have neither the bytes of files nor
+//! extended attributes: the mount reads those from a node, when the journal has brought them there.
 
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;

@@ -187,6 +187,7 @@ fn a_holder_looks_at_its_own_files_without_a_message() {
         a.sync();
         let (began, before) = (Instant::now(), sent());
         assert_eq!(names(&dir).iter().map(|name| fs::metadata(dir.join(name)).unwrap().len()).sum::<u64>(), 200);
+        (0..50).for_each(|number| assert_eq!(fs::read(dir.join(number.to_string())).unwrap(), b"text"));
         (50..100).for_each(|number| _ = fs::metadata(dir.join(number.to_string())).unwrap_err());
         let (asked, renewals) = (sent() - before, began.elapsed().as_millis() as u64 / 250 + 1);
         if asked <= renewals { Ok(()) } else { Err(format!("{asked} messages in the time of {renewals} renewals")) }
