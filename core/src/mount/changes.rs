@@ -10,14 +10,13 @@ use super::MountMachine;
 use super::call::{Call, CallId, Done, Running};
 use super::delegations::{Change, Outcome, Report};
 use super::io::{Durable, Output};
-use super::kernel::FEW_LEAVING;
+use super::kernel::{FEW_LEAVING, Keeps};
 use super::layouts::Layouts;
 use super::under_way::{JOURNAL, LOADING, RENEWAL};
 use crate::meta::Op;
 use crate::meta::ops::GetTerms;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, Object};
-use std::collections::BTreeSet;
 
 impl MountMachine {
     /// Goes on with a call that needs a command or a slice.
@@ -210,8 +209,8 @@ impl MountMachine {
         self.session.withdraw_question(RENEWAL);
         let (unsaved, waited) = self.journal.end();
         self.read_ahead.layouts = Layouts::default();
-        let delegated = self.delegations.end(&unsaved);
-        self.with_kernel(|kernel, mount| kernel.let_go(delegated, &BTreeSet::new(), usize::MAX, mount));
+        let delegated = self.delegations.end(&unsaved).into_iter().map(|ino| (ino, Keeps::Nothing)).collect();
+        self.with_kernel(|kernel, mount| kernel.let_go(delegated, usize::MAX, mount));
 
         self.calls.parked.extend(waited);
         let fails = |id: &CallId| !unsaved.is_empty() && !self.calls.get(*id).is_none_or(Running::only_reads);

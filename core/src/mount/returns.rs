@@ -3,6 +3,7 @@
 
 use super::MountMachine;
 use super::io::Output;
+use super::kernel::Keeps;
 use super::under_way::JOURNAL;
 use crate::session::ToNode;
 use crate::types::{Cred, Ino, Object};
@@ -24,9 +25,13 @@ impl MountMachine {
         let (delegations, journal) = (&self.delegations, &self.journal);
         let waits = |ino| delegations.handover.waits(ino, journal.waiting_change_of(ino), self.now);
         leaving.retain(|ino| !(waits(*ino) && delegations.may_hand_over(*ino)));
-        let is_settled = |ino: &Ino| delegations.may_hand_over(*ino) && !journal.has_changes_of(*ino);
-        let settled = leaving.iter().copied().filter(is_settled).collect();
-        let free = self.with_kernel(|kernel, mount| kernel.let_go(leaving, &settled, LOOKED_AT_ONCE, mount));
+        let keeps = |ino| match delegations.may_hand_over(ino) {
+            true if journal.has_changes_of(ino) => Keeps::Rights,
+            true => Keeps::All,
+            false => Keeps::Nothing,
+        };
+        let leaving = leaving.into_iter().map(|ino| (ino, keeps(ino))).collect();
+        let free = self.with_kernel(|kernel, mount| kernel.let_go(leaving, LOOKED_AT_ONCE, mount));
         for command in self.delegations.leave(&free) {
             self.journal.push(JOURNAL, Cred::ROOT, command.into());
         }
@@ -41,7 +46,7 @@ impl MountMachine {
         let mut copies = Vec::from_iter(new.flat_map(|ino| self.copies.cache.objects_of(*ino)).take(LOOKED_AT_ONCE));
         self.with_kernel(|kernel, mount| copies.retain(|object| kernel.knows(object, mount)));
         for objects in copies.chunks(OFFERED_AT_ONCE).take(OFFERS_MAX) {
-            let id = self.copies.says();
+            let id = self.copies.offers(objects);
             for ino in objects.iter().map(Object::ino) {
                 self.delegations.handover.offered(ino, id, self.journal.waiting_change_of(ino), self.now);
             }
@@ -52,7 +57,7 @@ impl MountMachine {
 
     pub(super) fn copies_kept(&mut self, id: u64, objects: &[Object]) {
         self.copies.handed_over(id, objects);
-        self.delegations.handover.answered(id);
+        self.delegations.handover.answered(id, &objects.iter().map(Object::ino).collect());
         self.return_delegations();
     }
 }

@@ -230,15 +230,21 @@ impl Copies {
         }
     }
 
+    /// Counts a message that asks the node to list these copies, and returns its number.
+    pub(super) fn offers(&mut self, objects: &[Object]) -> u64 {
+        for object in objects {
+            self.cache.get_mut(object).into_iter().for_each(|held| held.is_own = false);
+        }
+        self.says()
+    }
+
     /// Notes that the node lists these copies of delegated objects, as it says in its answer to a message.
     pub(super) fn handed_over(&mut self, said: u64, objects: &[Object]) {
         if !self.messages.is_answered(said) {
             return;
         }
         for object in objects.iter().filter(|object| !self.messages.are_giving_back(object)) {
-            if let Some(held) = self.cache.get_mut(object) {
-                (held.is_own, held.is_handed_over) = (false, true);
-            }
+            self.cache.get_mut(object).into_iter().for_each(|held| held.is_handed_over = true);
         }
     }
 

@@ -9,12 +9,13 @@ use crate::meta::Op;
 use crate::mount::copies::{Copies, Held};
 use crate::mount::io::Output;
 use crate::types::{Ino, Object};
-use std::collections::BTreeSet;
 
-/// Returns the copies of an object that have to end with its delegation.
-fn to_drop(ino: Ino, settled: &BTreeSet<Ino>, copies: &Copies) -> impl Iterator<Item = Object> {
-    let is_settled = settled.contains(&ino);
-    copies.cache.objects_of(ino).filter(move |object| !(is_settled && copies.cache.is_handed_over(object)))
+/// The copies of an object that may outlive its delegation, if they were handed over.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Keeps {
+    Nothing,
+    Rights,
+    All,
 }
 
 impl Kernel {
@@ -37,8 +38,8 @@ impl Kernel {
         if is_known {
             mount.out.push(Output::ForgetAtOnce(ino));
         }
-        if changes_bytes {
-            mount.copies.cache.remove(&whole);
+        if changes_bytes && mount.copies.cache.remove(&whole).is_some_and(|held| !held.is_own) {
+            mount.copies.give_back(vec![whole], mount.out);
         }
         true
     }
@@ -64,17 +65,10 @@ impl Kernel {
     }
 
     /// Has the kernel forget these objects, as far as that takes `most` copies. Returns those that can be returned.
-    /// The names of listed files stay: they have not changed, and the node still has them on its list. So do the
-    /// copies of `settled` objects that were handed over.
-    pub(crate) fn let_go(
-        &mut self,
-        mut inos: Vec<Ino>,
-        settled: &BTreeSet<Ino>,
-        most: usize,
-        mount: &mut Context<'_>,
-    ) -> Vec<Ino> {
+    /// The names of listed files stay: they have not changed, and the node still has them on its list.
+    pub(crate) fn let_go(&mut self, mut inos: Vec<(Ino, Keeps)>, most: usize, mount: &mut Context<'_>) -> Vec<Ino> {
         let mut free = Vec::new();
-        let objects = Vec::from_iter(inos.iter().flat_map(|ino| to_drop(*ino, settled, mount.copies)).take(most));
+        let objects = Vec::from_iter(inos.iter().flat_map(|one| self.to_drop(*one, mount.copies)).take(most));
         for object in objects {
             // A name may have gone with the rights of its object.
             let (is_held, is_own) = (mount.copies.cache.holds(&object), mount.copies.cache.is_own(&object));
@@ -85,13 +79,25 @@ impl Kernel {
         mount.copies.give_back(free, mount.out);
         self.tell(mount);
         self.give_back_rights(mount);
-        inos.retain(|ino| to_drop(*ino, settled, mount.copies).next().is_none());
+        inos.retain(|one| self.to_drop(*one, mount.copies).next().is_none());
+        let mut inos = Vec::from_iter(inos.into_iter().map(|(ino, _)| ino));
         inos.retain(|ino| Object::all_of(*ino).into_iter().all(|all| self.leaving.range(all).next().is_none()));
         // Only the records of names have followed the mount's changes.
         for object in inos.iter().flat_map(|ino| [Object::Whole(*ino), Object::Rights(*ino)]) {
             mount.copies.cache.get_mut(&object).into_iter().for_each(Held::forget_records);
         }
         inos
+    }
+
+    /// Returns the copies of an object that have to end with its delegation. If the kernel has to forget one name, the
+    /// others go too, so that the mount does not look through them after each notice.
+    fn to_drop(&self, (ino, keeps): (Ino, Keeps), copies: &Copies) -> impl Iterator<Item = Object> {
+        let [.., names] = Object::all_of(ino);
+        let keeps_all = keeps == Keeps::All && self.leaving.range(names).next().is_none();
+        copies.cache.objects_of(ino).filter(move |object| {
+            let may_stay = keeps_all || keeps != Keeps::Nothing && matches!(object, Object::Rights(_));
+            !(may_stay && copies.cache.is_handed_over(object))
+        })
     }
 
     pub(crate) fn is_leaving(&self, object: &Object) -> bool {

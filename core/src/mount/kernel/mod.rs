@@ -35,6 +35,7 @@ mod pages;
 mod parts;
 
 pub(super) use context::{Context, Programs};
+pub(super) use delegated::Keeps;
 
 use super::call::CallId;
 use super::copies::Copies;

@@ -1,8 +1,9 @@
 //! Conversations in which a node gives a mount that works ahead an unusual reply.
 
 use super::*;
-use crate::meta::ops::{Mkdir, Return};
+use crate::meta::ops::{GetAttr, Mkdir, Return, SetAttr};
 use crate::meta::{Key, Terms, Value};
+use crate::types::Object;
 
 const DIR: Ino = Ino(100);
 
@@ -43,6 +44,40 @@ impl Script {
         let records = postcard::to_stdvec(&records).unwrap().into();
         let answer = Answer::Records { answer: Box::new(Answer::Attr(attr(DIR.0))), records };
         self.says(ToMount::Replies(vec![(3, Reply::Done(answer))]));
+    }
+
+    /// A mount whose kernel knows the attributes of its directory.
+    fn knowing_the_directory(is_changed: bool) -> Script {
+        let mut s = Script::making_a_directory();
+        s.directory_comes();
+        if is_changed {
+            let chmod = SetAttr {
+                ino: DIR,
+                mode: Some(0o755),
+                uid: None,
+                gid: None,
+                size: None,
+                atime: None,
+                mtime: None,
+                opened: false,
+            };
+            s.calls += 1;
+            s.give(Input::Call { id: CallId(s.calls), cred: Cred::ROOT, call: Call::Do(chmod.into()) });
+        }
+        s.out.clear();
+        s.call(Call::Ask(GetAttr { ino: DIR }.into()));
+        assert!(s.valid().is_some_and(|valid| valid.attr > 0));
+        s
+    }
+
+    /// Recalls the directory. Returns the number of the message that offers its copy.
+    fn reclaim(&mut self) -> u64 {
+        self.says(ToMount::Reclaim(vec![DIR]));
+        let offer = |message| if let ToNode::Keep { id, objects } = message { Some((id, objects)) } else { None };
+        let (id, objects) = self.told().into_iter().find_map(offer).expect("an offer");
+        assert_eq!(objects, [Object::Whole(DIR)]);
+        assert!(!self.returns_directory());
+        id
     }
 
     fn returns_directory(&mut self) -> bool {
@@ -89,5 +124,37 @@ fn a_mount_whose_clock_stood_still_finds_the_gap_in_its_lease_by_the_date() {
         s.wait(300_000);
         s.grant_terms(seconds);
         assert_eq!(s.returns_directory(), is_gap);
+    }
+}
+
+#[test]
+fn the_kernel_keeps_a_returned_object_until_its_copy_is_recalled() {
+    let mut s = Script::knowing_the_directory(true);
+    let id = s.reclaim();
+    s.says(ToMount::Kept { id, objects: vec![Object::Whole(DIR)] });
+    assert!(!s.returns_directory(), "the change can still be lost");
+    s.done(4);
+    assert!(s.returns_directory());
+    assert_eq!(s.forgets(), []);
+    s.says(ToMount::Recall(vec![Object::Whole(DIR)]));
+    assert_eq!(s.forgets(), [Forget::Attr(DIR)]);
+}
+
+#[test]
+fn the_kernel_forgets_an_object_whose_handover_fails() {
+    let refused = |s: &mut Script, id| s.says(ToMount::Kept { id, objects: Vec::new() });
+    let unanswered = |s: &mut Script, _| s.wait(400_000);
+    let unapplied = |s: &mut Script, id| {
+        s.says(ToMount::Kept { id, objects: vec![Object::Whole(DIR)] });
+        s.wait(400_000);
+    };
+    for (fail, is_changed) in [(refused as fn(&mut Script, u64), true), (unanswered, false), (unapplied, true)] {
+        let mut s = Script::knowing_the_directory(is_changed);
+        let id = s.reclaim();
+        fail(&mut s, id);
+        assert_eq!(s.forgets(), [Forget::Attr(DIR)]);
+        assert!(!s.returns_directory());
+        s.forgot(Object::Whole(DIR), true);
+        assert!(s.returns_directory());
     }
 }

@@ -40,6 +40,12 @@ impl Gate {
             return Err(None);
         }
         self.tokens.is_used(now);
+        // The pages of a delegated file outlive its return only if its token is here by then.
+        if let (Query::ReadLayout(read), true) = (query, keep)
+            && here.state.holder(read.ino).is_some_and(|holder| self.session_of(conn) == Some(holder))
+        {
+            self.tokens.share(read.ino, CopyUse::Saves, now);
+        }
         let answer =
             Asking::new(&here.state.read(), self.session_of(conn)).with_all_facts(cred, query, &mut out.load.keys);
         let (reply, mut facts) = answer.ok_or(None)?;
@@ -122,6 +128,7 @@ impl Gate {
         here: &Here,
         out: &mut Outbox,
     ) -> Vec<Object> {
+        let session = session.filter(|session| here.state.may_work_ahead(*session));
         let (now, Some(session)) = (here.mono(), session) else { return Vec::new() };
         let has_token = |tokens: &mut Tokens, ino| {
             (tokens.lies_at_root(ino) || tokens.holds(ino)) && tokens.share(ino, CopyUse::Saves, now)

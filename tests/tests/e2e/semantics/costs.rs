@@ -195,19 +195,25 @@ fn a_holder_looks_at_its_own_files_without_a_message() {
 }
 
 #[test]
-fn a_long_file_stays_in_its_writers_kernel_when_another_mount_reads_it() {
+fn a_file_stays_in_its_writers_kernel_when_another_mount_reads_it() {
     go_first();
     let cluster = Cluster::start();
-    let a = ahead::mount(&cluster.addresses(), "fsync");
-    let (b, bytes) = (cluster.mount(), random(1, 4 << 20));
+    let follower = cluster.ids().into_iter().find(|id| *id != cluster.leader()).unwrap();
+    for (node, len) in [(cluster.leader(), 10_000), (cluster.leader(), 4 << 20), (follower, 2 << 20)] {
+        keeps_pages(&cluster, &ahead::mount(cluster.address(node), "fsync,stay"), len);
+    }
+}
+
+fn keeps_pages(cluster: &Cluster, a: &Mount, len: usize) {
+    let (b, bytes) = (cluster.mount(), random(1, len));
     let reads = || a.calls("Read");
     // The first file is made before the mount has a lease, and on a busy machine a lease may run out.
     let mut tries = 0;
     eventually_ok(Duration::from_secs(60), || {
         tries += 1;
-        let name = tries.to_string();
+        let name = format!("{len}.{tries}");
         fs::write(a.path(&name), &bytes).unwrap();
-        if !is_delegated(&cluster, &a, &name) {
+        if !is_delegated(cluster, a, &name) {
             return Err("the new file is not delegated");
         }
         assert!(fs::read(a.path(&name)).unwrap() == bytes);
