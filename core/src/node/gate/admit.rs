@@ -205,7 +205,7 @@ impl Gate {
             Some(inos) => {
                 let given = self.copies.given_to_others(inos, by);
                 waiting.awaits = given.last().cloned();
-                self.copies.ask_back(&given, by, now)
+                self.copies.ask_back_unless(&given, |_, conn| Some(conn) == by, now)
             }
             None => self.copies.ask_back(objects, by, now),
         };

@@ -367,11 +367,21 @@ impl Copies {
     /// Recalls the copies that must come back before these objects change. Returns the mounts that have such copies,
     /// each with those that were not recalled before.
     pub(super) fn ask_back(&mut self, objects: &[Object], by: Option<Conn>, now: u64) -> BTreeMap<Conn, Vec<Object>> {
+        self.ask_back_unless(objects, |object, conn| keeps(object, conn, by), now)
+    }
+
+    /// Does the same for all copies but those that `stays` names.
+    pub(super) fn ask_back_unless(
+        &mut self,
+        objects: &[Object],
+        stays: impl Fn(&Object, Conn) -> bool,
+        now: u64,
+    ) -> BTreeMap<Conn, Vec<Object>> {
         let mut asked: BTreeMap<Conn, Vec<Object>> = BTreeMap::new();
         for object in objects {
             self.forget_who_has_nothing(object, now);
             for ((_, conn), given) in self.of.range_mut(all_of(object)) {
-                if !keeps(object, *conn, by) {
+                if !stays(object, *conn) {
                     let new = given.asked_back.is_none();
                     given.asked_back.get_or_insert(now);
                     let list = asked.entry(*conn).or_default();

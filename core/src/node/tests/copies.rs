@@ -1,6 +1,8 @@
 //! Conversations between a leader and mounts about copies.
 
 use super::*;
+use crate::meta::ops::Delegate;
+use crate::protocol::NEWEST;
 use crate::types::Object;
 
 const A: Conn = Conn(21);
@@ -8,6 +10,17 @@ const B: Conn = Conn(22);
 const WHOLE_ROOT: Object = Object::Whole(Ino::ROOT);
 
 impl Cluster {
+    /// Forms a cluster of the newest version.
+    fn delegating() -> Cluster {
+        let mut cluster = Cluster::new(0);
+        for id in (1..=3).map(NodeId) {
+            cluster.builds.insert(id, Speaks { newest: NEWEST, ..FIRST_BUILD });
+            cluster.start(id, 3);
+        }
+        cluster.pass(3_000_000);
+        cluster
+    }
+
     fn says(&mut self, conn: Conn, message: ToNode) {
         let leader = self.leader();
         self.peers.get_mut(&leader).unwrap().inbox.push(Input::Mount { conn, message });
@@ -219,4 +232,22 @@ fn the_mount_that_keeps_a_command_waiting_is_reported() {
     let long = Kept { command: "Mkdir", object: WHOLE_ROOT, mount, waits: 3_000_000, keeper, asked_back: 3_000_000 };
     assert_eq!(kept(2_000_000..7_000_000), [long]);
     assert_eq!((kept(0..2_000_000), kept(4_000_000..9_000_000)), (vec![], vec![]));
+}
+
+#[test]
+fn a_delegation_recalls_only_the_copies_of_other_mounts() {
+    let mut cluster = Cluster::delegating();
+    let (session, _) = (cluster.attach(A), cluster.attach(B));
+    assert_eq!([cluster.look(A), cluster.look(B)], [[WHOLE_ROOT], [WHOLE_ROOT]]);
+    let op = Delegate { inos: vec![Ino::ROOT] }.into();
+    cluster.says(A, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(session, 1) }]));
+    assert_eq!([cluster.recalled(A), cluster.recalled(B)], [vec![], vec![WHOLE_ROOT]]);
+}
+
+#[test]
+fn a_mount_cannot_hand_over_copies_of_objects_that_it_does_not_hold() {
+    let mut cluster = Cluster::delegating();
+    cluster.attach(A);
+    cluster.says(A, ToNode::Keep { id: 3, objects: vec![WHOLE_ROOT] });
+    assert_eq!(cluster.heard(A), [ToMount::Kept { id: 3, objects: Vec::new() }]);
 }
