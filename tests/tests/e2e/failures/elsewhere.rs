@@ -68,7 +68,7 @@ fn a_removed_file_that_is_open_outlives_its_mounts_node_and_leaves_nothing_behin
 }
 
 /// Returns the longest wait of a program on a mount that loses its node, which is not the leader.
-fn gap(cluster: &mut Cluster, signal: Signal) -> Duration {
+fn gap(cluster: &mut Cluster, signal: Signal, round: usize) -> Duration {
     let leader = cluster.leader();
     let mut order = cluster.ids();
     order.sort_by_key(|id| *id == leader);
@@ -77,17 +77,15 @@ fn gap(cluster: &mut Cluster, signal: Signal) -> Duration {
         let mount = cluster.mount_by(&order);
         (cluster.node_of(&mount) == order[0]).then_some((mount, order[0]))
     });
-    let stop = AtomicBool::new(false);
+    // The last round's mount was killed, and still holds its file.
+    let (file, stop) = (mount.path(&format!("written in round {round}")), AtomicBool::new(false));
     let (operations, longest) = std::thread::scope(|scope| {
         let works = scope.spawn(|| {
             let (mut operations, mut longest) = (0, Duration::ZERO);
             while !stop.load(Ordering::SeqCst) {
                 let began = Instant::now();
-                std::fs::write(mount.path("written"), operations.to_string()).unwrap();
-                assert_eq!(
-                    std::fs::metadata(mount.path("written")).unwrap().len(),
-                    operations.to_string().len() as u64
-                );
+                std::fs::write(&file, operations.to_string()).unwrap();
+                assert_eq!(std::fs::metadata(&file).unwrap().len(), operations.to_string().len() as u64);
                 longest = longest.max(began.elapsed());
                 operations += 1;
                 std::thread::sleep(Duration::from_millis(sized(20, 0)));
@@ -116,7 +114,7 @@ fn gap(cluster: &mut Cluster, signal: Signal) -> Duration {
 
 fn shortest_gap_within(limit: Duration, signal: Signal) {
     let mut cluster = Cluster::start();
-    let gaps = until_once_within(limit, |_| gap(&mut cluster, signal));
+    let gaps = until_once_within(limit, |round| gap(&mut cluster, signal, round));
     println!("a mount whose node got {signal:?} waited {gaps:?}");
     assert!(gaps.iter().any(|gap| *gap < limit), "{gaps:?}");
     cluster.assert_sound();
