@@ -91,50 +91,12 @@ impl Reader {
 mod tests {
     use super::*;
     use crate::meta::locks::{FileLocks, LockKind, LockOwner, WaitingLock};
-    use crate::meta::{Memory, Store};
     use crate::session::Session;
     use crate::types::Stamp;
-    use crate::view::{Base, Freeze, Shared};
+    use crate::view::Shared;
+    use crate::view::testing::Watched;
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    /// Notes how much was read at once, and how often a session's record was read.
-    #[derive(Default)]
-    struct Watched {
-        state: Memory,
-        most: AtomicUsize,
-        sessions: AtomicUsize,
-    }
-
-    impl Store for Watched {
-        fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
-            self.sessions.fetch_add(usize::from(matches!(key, Key::Session(_))), Ordering::Relaxed);
-            self.state.get(key)
-        }
-
-        fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
-            self.range_below(from, to, max, &mut |_| false)
-        }
-    }
-
-    impl Freeze for Watched {
-        fn freeze(self: Arc<Self>) -> Base {
-            self
-        }
-
-        fn range_below(
-            &self,
-            from: &Key,
-            to: &Key,
-            max: usize,
-            is_hidden: &mut dyn FnMut(&Key) -> bool,
-        ) -> Result<Vec<(Key, Value)>, Fault> {
-            let found = self.state.range_below(from, to, max, is_hidden)?;
-            let locks = |(_, value): &(Key, Value)| if let Value::Locks(locks) = value { locks.held.len() } else { 0 };
-            self.most.fetch_max(found.iter().map(locks).sum(), Ordering::Relaxed);
-            Ok(found)
-        }
-    }
+    use std::sync::atomic::Ordering;
 
     #[test]
     fn a_long_list_of_locks_is_read_in_parts_and_each_session_once() {

@@ -17,6 +17,8 @@ mod base;
 mod layers;
 mod locks;
 mod shared;
+#[cfg(test)]
+mod testing;
 
 pub(crate) use answers::{Asking, disks_together};
 pub use base::{Base, Freeze};
@@ -211,7 +213,7 @@ mod tests {
     use super::*;
     use crate::meta::Memory;
     use proptest::prelude::*;
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::Ordering;
 
     #[derive(Clone, Debug)]
     enum Event {
@@ -278,47 +280,15 @@ mod tests {
         }
     }
 
-    /// A state store that counts the keys that its searches pass.
-    struct Counting(Memory, AtomicUsize);
-
-    impl Store for Counting {
-        fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
-            self.0.get(key)
-        }
-
-        fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
-            self.range_below(from, to, max, &mut |_| false)
-        }
-    }
-
-    impl Freeze for Counting {
-        fn freeze(self: Arc<Self>) -> Base {
-            self
-        }
-
-        fn range_below(
-            &self,
-            from: &Key,
-            to: &Key,
-            max: usize,
-            is_hidden: &mut dyn FnMut(&Key) -> bool,
-        ) -> Result<Vec<(Key, Value)>, Fault> {
-            self.0.range_below(from, to, max, &mut |key| {
-                self.1.fetch_add(1, Ordering::Relaxed);
-                is_hidden(key)
-            })
-        }
-    }
-
     /// Each write searches for the next extent, and a database overwrites thousands of them in a second.
     #[test]
     fn a_short_search_does_not_pass_all_overwritten_keys() {
         let stored = Memory((0..1_000).map(|number| (key(number), Value::Version(1))).collect());
-        let base = Arc::new(Counting(stored, AtomicUsize::new(0)));
+        let base = Arc::new(testing::Watched { state: stored, ..Default::default() });
         let mut view = View::new(base.clone());
         (0..1_000).for_each(|number| view.put(key(number), Value::Version(2)));
         assert_eq!(view.range(&key(5), &key(1_000), 1), Ok(vec![(key(5), Value::Version(2))]));
-        assert_eq!(base.1.load(Ordering::Relaxed), 2);
+        assert_eq!(base.passed.load(Ordering::Relaxed), 2);
     }
 
     /// There may be very many changes, and the node's machine would do nothing else while they were copied.
