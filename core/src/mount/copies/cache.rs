@@ -1,7 +1,7 @@
 //! The copies by their objects, and the memory that they take. A copy is an ordinary one ([`Held`]), or belongs to a
 //! [listed](super::listed) file. Callers see no difference: a file is singled out when they need its `Held`.
 
-use super::held::{Held, Times};
+use super::held::{Held, Origin, Times};
 use super::listed::Listed;
 use super::page::Rest;
 use crate::limits::FORGOTTEN_AT_ONCE;
@@ -48,11 +48,11 @@ impl Cache {
 
     /// Whether the mount gave itself the copy of this object.
     pub(crate) fn is_own(&self, object: &Object) -> bool {
-        self.held.get(object).is_some_and(|held| held.is_own)
+        self.held.get(object).is_some_and(|held| held.origin == Origin::Own)
     }
 
     pub(crate) fn is_handed_over(&self, object: &Object) -> bool {
-        self.held.get(object).is_some_and(|held| held.is_handed_over)
+        self.held.get(object).is_some_and(|held| held.origin == Origin::HandedOver)
     }
 
     /// Whether there are copies of this name, and of the rights and the whole of its file.

@@ -19,10 +19,19 @@ pub(crate) struct Held {
     pub(crate) names: Vec<Object>,
     /// The kernel has no pages that are older than this copy.
     pub(crate) fresh: bool,
-    /// Whether the mount gave itself this copy of a delegated object, so that no node lists it.
-    pub(crate) is_own: bool,
-    /// Whether the node has confirmed that it lists this copy of a delegated object.
-    pub(super) is_handed_over: bool,
+    pub(crate) origin: Origin,
+}
+
+/// The source of a copy, which tells whether the node has it on its list.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The node gave the copy, or was offered it. So the node has to hear when the copy goes.
+    #[default]
+    Node,
+    /// The mount gave itself this copy of a delegated object, and no node lists it.
+    Own,
+    /// The node has confirmed that it lists this copy of a delegated object.
+    HandedOver,
 }
 
 /// The times of a copy, and those for which the kernel may know something of its object.
@@ -59,7 +68,7 @@ impl Held {
     }
 
     pub(super) fn own(now: u64) -> Held {
-        Held { is_own: true, ..Held::new(now) }
+        Held { origin: Origin::Own, ..Held::new(now) }
     }
 
     /// A copy without a record, of something that the kernel may know until then.

@@ -23,7 +23,7 @@ mod listed;
 mod messages;
 mod page;
 
-pub(super) use held::Held;
+pub(super) use held::{Held, Origin};
 pub(super) use lease::lease_end;
 
 use super::io::{Caching, Output, Stats};
@@ -233,7 +233,7 @@ impl Copies {
     /// Counts a message that asks the node to list these copies, and returns its number.
     pub(super) fn offers(&mut self, objects: &[Object]) -> u64 {
         for object in objects {
-            self.cache.get_mut(object).into_iter().for_each(|held| held.is_own = false);
+            self.cache.get_mut(object).into_iter().for_each(|held| held.origin = Origin::Node);
         }
         self.says()
     }
@@ -244,7 +244,7 @@ impl Copies {
             return;
         }
         for object in objects.iter().filter(|object| !self.messages.are_giving_back(object)) {
-            self.cache.get_mut(object).into_iter().for_each(|held| held.is_handed_over = true);
+            self.cache.get_mut(object).into_iter().for_each(|held| held.origin = Origin::HandedOver);
         }
     }
 

@@ -6,7 +6,7 @@
 
 use super::{Context, Kernel};
 use crate::meta::Op;
-use crate::mount::copies::{Copies, Held};
+use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::types::{Ino, Object};
 
@@ -38,7 +38,7 @@ impl Kernel {
         if is_known {
             mount.out.push(Output::ForgetAtOnce(ino));
         }
-        if changes_bytes && mount.copies.cache.remove(&whole).is_some_and(|held| !held.is_own) {
+        if changes_bytes && mount.copies.cache.remove(&whole).is_some_and(|held| held.origin != Origin::Own) {
             mount.copies.give_back(vec![whole], mount.out);
         }
         true

@@ -14,7 +14,7 @@
 
 use super::{Context, Kernel, owners};
 use crate::meta::{Memory, Op};
-use crate::mount::copies::{Copies, Held};
+use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::mount::session::Sent;
 use crate::types::{Ino, Object};
@@ -94,7 +94,7 @@ impl Kernel {
                 leaving.until = leaving.until.max(until);
             } else if mount.copies.cache.holds(name) || until > mount.now {
                 let mut held = Held::known_until(until, mount.now);
-                held.is_own = mount.copies.cache.is_own(name);
+                held.origin = if mount.copies.cache.is_own(name) { Origin::Own } else { Origin::Node };
                 mount.copies.cache.insert(name.clone(), held);
             }
         }
