@@ -9,6 +9,7 @@ mod freezing;
 mod lies;
 mod members;
 mod merging;
+mod offers;
 mod parted;
 mod sessions;
 mod tokens;

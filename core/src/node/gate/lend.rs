@@ -40,12 +40,6 @@ impl Gate {
             return Err(None);
         }
         self.tokens.is_used(now);
-        // The pages of a delegated file outlive its return only if its token is here by then.
-        if let (Query::ReadLayout(read), true) = (query, keep)
-            && here.state.holder(read.ino).is_some_and(|holder| self.session_of(conn) == Some(holder))
-        {
-            self.tokens.share(read.ino, CopyUse::Saves, now);
-        }
         let answer =
             Asking::new(&here.state.read(), self.session_of(conn)).with_all_facts(cred, query, &mut out.load.keys);
         let (reply, mut facts) = answer.ok_or(None)?;
@@ -119,31 +113,13 @@ impl Gate {
         here.state.holder(object.ino()).is_none() && self.can_recall(object, here, has_token)
     }
 
-    /// Lists a holder's copies of its delegated objects, and returns those that could be listed. A node that does not
-    /// lead requests no token for this.
-    pub(in crate::node) fn let_keep(
-        &mut self,
-        (conn, session): (Conn, Option<SessionId>),
-        mut objects: Vec<Object>,
-        here: &Here,
-        out: &mut Outbox,
-    ) -> Vec<Object> {
-        let session = session.filter(|session| here.state.may_work_ahead(*session));
-        let (now, Some(session)) = (here.mono(), session) else { return Vec::new() };
-        let has_token = |tokens: &mut Tokens, ino| {
-            (tokens.lies_at_root(ino) || tokens.holds(ino)) && tokens.share(ino, CopyUse::Saves, now)
-        };
-        out.load.keys += objects.len();
-        objects.retain(|object| {
-            here.state.holder(object.ino()) == Some(session)
-                && self.can_recall(object, here, has_token)
-                && self.copies.give(conn, object, CopyUse::Saves, now)
-        });
-        objects
-    }
-
     /// Whether every later change of an object would wait for a copy that is listed now.
-    fn can_recall(&mut self, object: &Object, here: &Here, has_token: impl FnOnce(&mut Tokens, Ino) -> bool) -> bool {
+    pub(super) fn can_recall(
+        &mut self,
+        object: &Object,
+        here: &Here,
+        has_token: impl FnOnce(&mut Tokens, Ino) -> bool,
+    ) -> bool {
         let ino = object.ino();
         has_token(&mut self.tokens, ino)
             && self.tokens.is_current(ino, here.applied())

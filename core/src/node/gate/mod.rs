@@ -21,7 +21,8 @@
 //! * Tokens: [`tokens`] has those of this node, [`pass`] moves them between the nodes, and [`edges`] makes sure that no
 //!   message about them is lost.
 //! * Questions: [`questions`] has those that wait, and [`answer`] answers them.
-//! * Delegations: [`holders`] has mounts return them. Only for these do questions wait.
+//! * Delegations: [`holders`] has mounts return them. Only for these do questions wait. [`offers`] lists the copies
+//!   that a holder keeps.
 //! * [`rows`] lists copies for people.
 
 mod admission;
@@ -31,6 +32,7 @@ mod copies;
 mod edges;
 mod holders;
 mod lend;
+mod offers;
 mod pass;
 mod questions;
 mod rows;
@@ -52,6 +54,7 @@ use crate::types::{Ino, NodeId, Object};
 use admission::Admission;
 use copies::Copies;
 use holders::Holders;
+use offers::Offer;
 use questions::Questions;
 use std::collections::{BTreeMap, BTreeSet};
 use tokens::Tokens;
@@ -63,6 +66,7 @@ pub(super) struct Gate {
     tokens: Tokens,
     questions: Questions,
     holders: Holders,
+    offers: Vec<Offer>,
     /// Commands that were applied in this step. Their mounts get copies with the replies.
     answered: Vec<Answered>,
     /// Mounts that reported that they have no copies, and were given no lease since.
@@ -128,6 +132,7 @@ impl Gate {
 
     pub(super) fn mount_lost(&mut self, conn: Conn) {
         self.questions.mount_lost(conn);
+        self.offers.retain(|offer| offer.conn != conn);
         self.without_copies.remove(&conn);
         self.without_lease.remove(&conn);
         self.copies.lost(conn);

@@ -152,6 +152,7 @@ impl Parts {
             leader.send_late_replies(out);
         }
         self.gate.answer_listings(here, out);
+        self.gate.answer_offers(here, out);
         self.gate.confirm_tokens(out);
         self.mounts.tell_whose_locks_came(out);
     }

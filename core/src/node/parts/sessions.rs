@@ -6,7 +6,7 @@ use crate::node::io::{Conn, Output};
 use crate::node::mounts::Greeted;
 use crate::node::outbox::Outbox;
 use crate::protocol::{Item, ToPeer};
-use crate::session::{ToMount, ToNode};
+use crate::session::ToNode;
 use crate::types::{Ino, SessionId};
 
 impl Parts {
@@ -32,8 +32,7 @@ impl Parts {
             }
             ToNode::GaveBack(objects) => self.gate.gave_back(conn, &objects, here),
             ToNode::Keep { id, objects } => {
-                let objects = self.gate.let_keep((conn, self.mounts.session_of(conn)), objects, here, out);
-                out.tell(conn, ToMount::Kept { id, objects });
+                self.gate.offered((conn, self.mounts.session_of(conn), id), objects, here, out);
             }
             ToNode::Returned(objects) => self.gate.returned(conn, &objects, here),
             ToNode::Empty => self.gate.has_none(conn),

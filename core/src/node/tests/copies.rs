@@ -11,7 +11,7 @@ const WHOLE_ROOT: Object = Object::Whole(Ino::ROOT);
 
 impl Cluster {
     /// Forms a cluster of the newest version.
-    fn delegating() -> Cluster {
+    pub(super) fn delegating() -> Cluster {
         let mut cluster = Cluster::new(0);
         for id in (1..=3).map(NodeId) {
             cluster.builds.insert(id, Speaks { newest: NEWEST, ..FIRST_BUILD });

@@ -1,0 +1,79 @@
+//! # Offers: the copies that a holder asks its node to list before a return
+//!
+//! A node lists a copy only under the object's token, and a holder has needed none so far. So the node requests the
+//! tokens that it lacks, and answers when they have come. The leader has them at once, as a rule.
+//!
+//! Invariants:
+//! * a copy is listed only if its object is delegated to the mount at the time of the answer;
+//! * at most [`WAITING_MAX`] offers of a mount wait, each for [`TOKENS_WITHIN_US`] at most.
+
+use super::{CopyUse, Gate, Here, Outbox, Tokens};
+use crate::node::io::Conn;
+use crate::session::ToMount;
+use crate::types::{Ino, Object, SessionId};
+
+/// Half of the time for which a mount waits for the answer.
+const TOKENS_WITHIN_US: u64 = 200_000;
+const WAITING_MAX: usize = 8;
+
+pub(super) struct Offer {
+    pub(super) conn: Conn,
+    session: SessionId,
+    id: u64,
+    objects: Vec<Object>,
+    /// The tokens that may not be usable yet.
+    awaited: Vec<Ino>,
+    until: u64,
+}
+
+impl Offer {
+    /// Whether all tokens that will come have come, or the time is over.
+    fn is_due(&mut self, tokens: &Tokens, here: &Here) -> bool {
+        let is_missing = |ino: &Ino| tokens.is_coming(*ino) || !tokens.is_current(*ino, here.applied());
+        self.awaited.truncate(self.awaited.iter().rposition(is_missing).map_or(0, |last| last + 1));
+        self.awaited.is_empty() || here.mono() >= self.until
+    }
+}
+
+impl Gate {
+    /// Requests the tokens for a holder's copies, and answers if none of them is missing.
+    pub(in crate::node) fn offered(
+        &mut self,
+        (conn, session, id): (Conn, Option<SessionId>, u64),
+        mut objects: Vec<Object>,
+        here: &Here,
+        out: &mut Outbox,
+    ) {
+        let Some(session) = session.filter(|session| here.state.may_work_ahead(*session)) else {
+            return out.tell(conn, ToMount::Kept { id, objects: Vec::new() });
+        };
+        out.load.keys += objects.len();
+        objects.retain(|object| here.state.holder(object.ino()) == Some(session));
+        let mut awaited = Vec::from_iter(objects.iter().map(Object::ino));
+        awaited.dedup();
+        awaited.retain(|ino| self.tokens.share(*ino, CopyUse::Saves, here.mono()) || self.tokens.is_coming(*ino));
+        let mut offer = Offer { conn, session, id, objects, awaited, until: here.mono() + TOKENS_WITHIN_US };
+        let waiting = self.offers.iter().filter(|offer| offer.conn == conn).count();
+        if offer.is_due(&self.tokens, here) || waiting >= WAITING_MAX {
+            self.answer_offer(offer, here, out);
+        } else {
+            self.offers.push(offer);
+        }
+    }
+
+    /// Answers the offers whose wait is over.
+    pub(in crate::node) fn answer_offers(&mut self, here: &Here, out: &mut Outbox) {
+        for offer in Vec::from_iter(self.offers.extract_if(.., |offer| offer.is_due(&self.tokens, here))) {
+            self.answer_offer(offer, here, out);
+        }
+    }
+
+    fn answer_offer(&mut self, Offer { conn, session, id, mut objects, .. }: Offer, here: &Here, out: &mut Outbox) {
+        objects.retain(|object| {
+            here.state.holder(object.ino()) == Some(session)
+                && self.can_recall(object, here, |tokens, ino| tokens.holds(ino))
+                && self.copies.give(conn, object, CopyUse::Saves, here.mono())
+        });
+        out.tell(conn, ToMount::Kept { id, objects });
+    }
+}
