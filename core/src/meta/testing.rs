@@ -132,7 +132,7 @@ impl World {
         self.run(&Cred::ROOT, SetXattr { ino, name, value, how: XattrHow::Either }).unwrap();
     }
 
-    pub(super) fn inode(&self, ino: Ino) -> Inode {
+    pub(crate) fn inode(&self, ino: Ino) -> Inode {
         Txn::new(&self.store, self.now).find_inode(ino).unwrap().unwrap()
     }
 

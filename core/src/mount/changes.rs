@@ -40,7 +40,7 @@ impl MountMachine {
         if !self.may_change(&op, &used) {
             return self.park(id);
         }
-        match self.delegations.predict((self.session.id(), &cred), &op, now) {
+        match self.delegations.predict((self.session.id(), &cred), &op, &self.handles, now) {
             Outcome::Change(_) if self.journal.is_full() => self.park(id),
             Outcome::Change(change) => {
                 if let Some(request) = self.delegations.ask_ahead_of(&op, &self.copies, now) {
@@ -67,7 +67,7 @@ impl MountMachine {
     /// Takes or releases a lock. Such a call is never parked, because the release of a closed file's locks has to stay
     /// ahead of the program's next call.
     fn change_locks(&mut self, id: CallId, cred: Cred, op: Op, ino: Ino) {
-        match self.delegations.predict((self.session.id(), &cred), &op, self.now) {
+        match self.delegations.predict((self.session.id(), &cred), &op, &self.handles, self.now) {
             Outcome::Change(Change { answer, replay, records }) if !self.journal.is_full() => {
                 if !records.is_empty() {
                     self.delegations.records.keep(records, self.now);

@@ -89,8 +89,9 @@ impl Handles {
     }
 
     /// Answers questions about open objects. "Not open here" is final, so it is said only when no call that began
-    /// before the question can still open the object.
-    pub(super) fn answers(&mut self, oldest_open: Option<CallId>) -> Vec<ToNode> {
+    /// before the question can still open the object. A closed object counts as open while the journal has changes of it,
+    /// because these would fail on a freed one.
+    pub(super) fn answers(&mut self, oldest_open: Option<CallId>, has_changes: impl Fn(Ino) -> bool) -> Vec<ToNode> {
         if self.questions.is_empty() {
             return Vec::new();
         }
@@ -100,7 +101,7 @@ impl Handles {
         self.questions = waiting;
         let answer = |(round, inos, _): (u64, Vec<Ino>, CallId)| ToNode::Holds {
             round,
-            inos: inos.into_iter().filter(|ino| open.contains(ino)).collect(),
+            inos: inos.into_iter().filter(|ino| open.contains(ino) || has_changes(*ino)).collect(),
         };
         ready.into_iter().map(answer).collect()
     }

@@ -10,6 +10,7 @@
 //!
 //! Slices move without notice. After a read has missed one, the mount drops all layouts.
 
+use super::allocation::is_dense;
 use crate::limits::INLINE_WRITE_MAX;
 use crate::meta::ops::ReadLayout;
 use crate::meta::{Inode, Layout, Piece, PieceSource};
@@ -58,13 +59,15 @@ impl Layouts {
         [before, after]: [&Inode; 2],
         room: usize,
     ) {
-        if after.size > INLINE_WRITE_MAX as u64 {
+        // A program that leaves holes jumps about, and the C library reads the block at which each jump ends.
+        let longest = if is_dense(after) { INLINE_WRITE_MAX as u64 } else { WINDOW };
+        if after.size > longest {
             return self.carry_over(ino, offset..offset + data.len() as u64, [before, after]);
         }
         let known = self.remove((ino, 0)).filter(|layout| is_of(layout, before));
         let mut bytes = known.map(first_bytes).unwrap_or_default();
-        if bytes.len() as u64 == before.size {
-            bytes.reserve_exact((after.size - before.size) as usize);
+        if bytes.len() as u64 == before.size || before.allocated == 0 {
+            bytes.reserve_exact(after.size as usize - bytes.len());
             bytes.resize(after.size as usize, 0);
             bytes[offset as usize..][..data.len()].copy_from_slice(data);
             let pieces = vec![Piece { len: after.size, source: PieceSource::Inline(bytes.into_boxed_slice().into()) }];
@@ -160,8 +163,9 @@ fn part_of(piece: &Piece, skipped: u64, len: u64) -> Piece {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::testing::World;
-    use crate::meta::{Answer, Key, Store, Value};
+    use crate::meta::Answer;
+    use crate::meta::ops::SetAttr;
+    use crate::meta::testing::{SET_NOTHING, World};
     use crate::types::Cred;
     use proptest::prelude::*;
 
@@ -178,8 +182,7 @@ mod tests {
         }
 
         fn inode(&self) -> Inode {
-            let Ok(Some(Value::Inode(inode))) = self.0.store.get(&Key::Inode(FILE)) else { panic!("no inode") };
-            inode
+            self.0.inode(FILE)
         }
 
         fn write(&mut self, offset: u64, data: &[u8]) {
@@ -216,6 +219,20 @@ mod tests {
             }
             prop_assert_eq!(both.1.newer_bytes, weight(&both.1.newer[&(FILE, 0)]));
         }
+    }
+
+    #[test]
+    fn a_file_with_holes_is_kept_up_to_a_window() {
+        let mut both = Both::new();
+        both.0.run(&Cred::ROOT, SetAttr { ino: FILE, size: Some(100), ..SET_NOTHING }).unwrap();
+        let mut bytes = vec![0; 500_001];
+        for offset in [64, 500_000, 0] {
+            both.write(offset as u64, &[7]);
+            bytes[offset] = 7;
+        }
+        assert!(both.known(0).map(first_bytes) == Some(bytes));
+        both.write(WINDOW - 1, b"ab");
+        assert_eq!(both.known(0), None);
     }
 
     #[test]

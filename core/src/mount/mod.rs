@@ -33,6 +33,7 @@
 //! * a mount says that it does not hold an object only when no earlier open could still succeed.
 
 mod ahead;
+mod allocation;
 mod call;
 mod changes;
 mod copies;
@@ -499,7 +500,8 @@ impl MountMachine {
     }
 
     fn answer_who_holds(&mut self) {
-        self.out.extend(self.handles.answers(self.calls.oldest_open()).into_iter().map(Output::Tell));
+        let answers = self.handles.answers(self.calls.oldest_open(), |ino| self.journal.has_changes_of(ino));
+        self.out.extend(answers.into_iter().map(Output::Tell));
     }
 
     /// Lets the kernel's part see the parts on which its knowledge depends.

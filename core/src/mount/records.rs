@@ -1,13 +1,15 @@
-//! The records of the objects that are delegated to this mount: their inodes, their locks, and all names of the
-//! directories.
+//! The records of the objects that are delegated to this mount: their inodes, their locks, all names of the
+//! directories, and the [allocated ranges](super::allocation) of files.
 //!
 //! These records are the truth, and the nodes' state follows them. They have neither the bytes of files nor
 //! extended attributes: the mount reads those from a node, when the journal has brought them there.
 
+use super::allocation::{Allocation, is_dense};
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;
 use crate::meta::{Entry, Fault, Inode, Key, Store, Value};
 use crate::types::{Cookie, Ino, Kind, Name};
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::iter::Zip;
@@ -15,10 +17,15 @@ use std::ops::Range;
 
 /// The memory that a short name takes.
 const NAME_BYTES: usize = 128;
+/// The most allocated ranges of all files with holes. They take about 8 MiB.
+const RANGES_MAX: usize = 1 << 18;
 
 #[derive(Default)]
 pub(super) struct Records {
     objects: BTreeMap<Ino, Box<Delegated>>,
+    /// The files with known holes, and the number of their ranges.
+    sparse: BTreeMap<Ino, Allocation>,
+    ranges: usize,
     names: usize,
     /// The memory for the names.
     pub(super) room: usize,
@@ -140,6 +147,32 @@ impl Records {
         }
     }
 
+    /// Returns the allocated ranges of a file, if the mount knows them.
+    pub(super) fn allocation(&self, ino: Ino) -> Option<Cow<'_, Allocation>> {
+        match self.inode(ino)? {
+            file if is_dense(file) => Some(Cow::Owned(Allocation::of_dense(file))),
+            file => self.sparse.get(&ino).filter(|known| known.is_of(file)).map(Cow::Borrowed),
+        }
+    }
+
+    /// Follows a predicted change of a file's bytes, before its records are kept.
+    pub(super) fn keep_allocation(&mut self, ino: Ino, changes: &BTreeMap<Key, Option<Value>>) {
+        let known = self.take_allocation(ino);
+        if let Some(Some(Value::Inode(after))) = changes.get(&Key::Inode(ino))
+            && !is_dense(after)
+            && let Some(mut known) = self.inode(ino).filter(|file| is_dense(file)).map(Allocation::of_dense).or(known)
+            && self.ranges + known.count() < RANGES_MAX
+        {
+            known.follow(changes, after.content);
+            self.ranges += known.count();
+            self.sparse.insert(ino, known);
+        }
+    }
+
+    fn take_allocation(&mut self, ino: Ino) -> Option<Allocation> {
+        self.sparse.remove(&ino).inspect(|known| self.ranges -= known.count())
+    }
+
     /// Keeps the changes of inodes, names and locks. An inode comes first.
     pub(super) fn keep(&mut self, changes: impl IntoIterator<Item = (Key, Option<Value>)>, now: u64) {
         for change in changes {
@@ -197,6 +230,7 @@ impl Records {
     pub(super) fn remove(&mut self, ino: Ino) -> Option<Kind> {
         let object = self.objects.remove(&ino)?;
         self.names -= object.entries.len();
+        self.take_allocation(ino);
         self.incomplete.take_if(|dir| *dir == ino);
         if object.entries.len() > DELEGATED_AT_ONCE {
             self.ended.push(object.entries.into_iter().zip(object.listing));

@@ -23,7 +23,7 @@ impl MountMachine {
         self.renew_lease();
         self.with_kernel(Kernel::sweep);
         self.copies.cache.free_ended();
-        self.delegations.sweep(now);
+        self.delegations.sweep(&self.handles, now);
         self.journal.sweep();
         self.return_delegations();
         self.wake();

@@ -4,12 +4,15 @@ use super::Delegations;
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::ops::Return;
 use crate::meta::{Inode, Terms};
+use crate::mount::handles::Handles;
 use crate::mount::io::Durable;
 use crate::mount::records::Delegated;
 use crate::types::{Ino, Kind};
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-/// The time after which an unused object is returned: as a rule, if it has no name, and with the recall of another one.
+/// The time after which an unused object is returned: as a rule, if it is closed and has no name, and with the recall
+/// of another one.
 const UNUSED_US: u64 = 10_000_000;
 const UNLINKED_US: u64 = 1_200_000;
 const WITH_A_RECALL_US: u64 = 200_000;
@@ -65,7 +68,7 @@ impl Delegations {
     }
 
     /// Has unused objects returned, and the least recently used quarter if there are too many.
-    pub(crate) fn sweep(&mut self, now: u64) {
+    pub(crate) fn sweep(&mut self, handles: &Handles, now: u64) {
         self.records.free_ended();
         if self.is_ending {
             return self.let_go(|_| true);
@@ -75,7 +78,11 @@ impl Delegations {
         }
         self.swept = now;
         self.habits.sweep(now);
-        self.let_go(|object| object.used + if object.inode.nlink == 0 { UNLINKED_US } else { UNUSED_US } <= now);
+        self.let_go(|object| object.used + UNUSED_US <= now);
+        let open = LazyCell::new(|| handles.inos());
+        let orphans =
+            self.records.iter().filter(|(_, object)| object.inode.nlink == 0 && object.used + UNLINKED_US <= now);
+        self.leaving.extend(orphans.map(|(ino, _)| ino).filter(|ino| !open.contains(ino)));
         if self.records.names_fill(6) {
             self.let_go(|object| object.inode.kind == Kind::Directory && object.used + CROWDED_US <= now);
         }

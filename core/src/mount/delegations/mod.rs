@@ -28,7 +28,9 @@ mod requests;
 pub(super) use losses::Report;
 pub(super) use predict::{Change, Outcome};
 
+use super::allocation::is_dense;
 use super::copies::Copies;
+use super::handles::Handles;
 use super::io::Durable;
 use super::records::Records;
 use crate::limits::{INLINE_WRITE_MAX, RESERVED_AT_ONCE};
@@ -42,7 +44,7 @@ use handover::Handover;
 use lease::Lease;
 use loading::Loading;
 use losses::Losses;
-use predict::{is_dense, makes_an_object};
+use predict::makes_an_object;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -145,10 +147,10 @@ impl Delegations {
             && source.is_some_and(|source| is_dense(source) && source.size <= INLINE_WRITE_MAX as u64)
     }
 
-    pub(super) fn predict(&mut self, by: (Option<SessionId>, &Cred), op: &Op, now: u64) -> Outcome {
+    pub(super) fn predict(&mut self, by: (Option<SessionId>, &Cred), op: &Op, handles: &Handles, now: u64) -> Outcome {
         self.active_until = now + ACTIVE_US;
         let made = self.number_for(op, now);
-        predict::predict(&self.records, by, op, self.lease.next_stamp(now), made)
+        predict::predict(&self.records, by, op, self.lease.next_stamp(now), made, |ino| handles.have(ino))
     }
 
     fn number_for(&self, op: &Op, now: u64) -> Option<Ino> {
@@ -158,6 +160,9 @@ impl Delegations {
     /// Keeps the records of a change that the mount has made ahead.
     pub(super) fn changed(&mut self, replay: &Replay, records: BTreeMap<Key, Option<Value>>, now: u64) {
         self.use_number(replay.made);
+        if let Some(file) = replay.op.changes_bytes_of() {
+            self.records.keep_allocation(file, &records);
+        }
         self.records.keep(records, now);
         self.has_made(replay.made, now);
         self.habits.count_ahead(&replay.op, now);
@@ -246,8 +251,7 @@ impl Delegations {
             Op::Forward(Forward { op, held, made, .. }) => {
                 held.iter().chain(made).for_each(|ino| self.records.unpin(*ino));
                 self.leaving.extend(made.filter(|unused| !self.records.holds(*unused)));
-                let is_of_no_use =
-                    |file: &Ino| self.records.inode(*file).is_some_and(|file| !is_dense(file) || file.nlink == 0);
+                let is_of_no_use = |file: &Ino| self.records.holds(*file) && self.records.allocation(*file).is_none();
                 if let Some(file) = op.changes_bytes_of().filter(is_of_no_use) {
                     self.give_up(file, now);
                 }

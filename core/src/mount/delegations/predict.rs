@@ -2,9 +2,8 @@
 
 use crate::limits::REPLAYED_WRITE_MAX;
 use crate::meta::ops::{Create, Rename, RenameHow, Replay, SliceRef, Write, WriteAt, WriteData};
-use crate::meta::{Answer, Content, Extent, Fault, Inode, Key, Op, Stop, Store, Txn, Value, Volume};
+use crate::meta::{Answer, Fault, Inode, Key, Op, Stop, Store, Txn, Value, Volume};
 use crate::mount::records::Records;
-
 use crate::types::{ClusterId, Cred, Errno, Ino, Kind, NodeId, SessionId, SliceId, Stamp};
 use std::collections::BTreeMap;
 
@@ -28,24 +27,22 @@ pub(super) fn makes_an_object(op: &Op) -> bool {
     matches!(op, Op::Create(_) | Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_))
 }
 
-/// Whether an object has no holes. Only then is the allocated size after a write known without the extents.
-pub(super) fn is_dense(inode: &Inode) -> bool {
-    inode.kind != Kind::File || inode.allocated == inode.size && inode.covers == 0
-}
-
-/// Runs an operation. `made` is the number for the object that it makes.
+/// Runs an operation. `made` is the number for the object that it makes. `is_open` says whether a program has a file open.
 pub(super) fn predict(
     records: &Records,
     (session, cred): (Option<SessionId>, &Cred),
     op: &Op,
     stamp: Stamp,
     made: Option<Ino>,
+    is_open: impl Fn(Ino) -> bool,
 ) -> Outcome {
     let Some(stand_in) = stand_in(records, op).filter(|op| makes_an_object(op) == made.is_some()) else {
         return Outcome::Unknown;
     };
     let mut replay = Replay { op: Box::new(stand_in), stamp, made, merged: 0, outcome: 0 };
-    let state = State { records, made };
+    let file = op.changes_bytes_of();
+    let open_orphan = file.filter(|ino| records.inode(*ino).is_some_and(|file| file.nlink == 0) && is_open(*ino));
+    let state = State { records, made, open_orphan };
     let mut txn = Txn::new(&state, stamp);
     (txn.session, txn.delegates_locks) = (session, true);
     let answer;
@@ -60,11 +57,14 @@ pub(super) fn predict(
     if let (Op::Write(write), Answer::Written { offset, .. }) = (op, &answer) {
         *replay.op = Write { at: WriteAt::Offset(*offset), ..write.clone() }.into();
     }
-    let records = txn.into_changes();
-    match op.changes_bytes_of().and_then(|file| records.get(&Key::Inode(file))) {
-        Some(Some(Value::Inode(file))) if !is_dense(file) => Outcome::Unknown,
-        _ => Outcome::Change(Change { answer, replay, records }),
+    let changes = txn.into_changes();
+    if let Some(ino) = file
+        && let Some(Some(Value::Inode(after))) = changes.get(&Key::Inode(ino))
+        && (after.covers > 0 || records.allocation(ino).is_none())
+    {
+        return Outcome::Unknown;
     }
+    Outcome::Change(Change { answer, replay, records: changes })
 }
 
 /// Returns an operation with the same effect on the records, if the mount may decide this one.
@@ -103,6 +103,8 @@ fn stand_in(records: &Records, op: &Op) -> Option<Op> {
 struct State<'r> {
     records: &'r Records,
     made: Option<Ino>,
+    /// A file without a name that the nodes will not free before they have this change.
+    open_orphan: Option<Ino>,
 }
 
 impl Store for State<'_> {
@@ -118,21 +120,20 @@ impl Store for State<'_> {
             // The locks of an orphan are freed with it.
             Key::Locks(ino) => self.get(&Key::Inode(*ino)).and_then(|_| self.records.get(key)),
             Key::Inode(ino) if self.made == Some(*ino) => Ok(None),
+            Key::Inode(ino) if self.open_orphan == Some(*ino) => self.records.get(key),
             key => match self.records.get(key)? {
-                // An orphan may be freed before the change arrives.
+                // Any other orphan may be freed before the change arrives.
                 Some(Value::Inode(Inode { nlink: 0, .. })) => Err(Fault::Key(key.clone())),
                 value => Ok(value),
             },
         }
     }
 
-    /// Shows a file without holes as a single extent.
     fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
-        if let Key::Extent(ino, _) = *from
-            && let Some(file) = self.records.inode(ino).filter(|file| is_dense(file))
+        if let Key::Extent(ino, first_end) = *from
+            && let Some(allocation) = self.records.allocation(ino)
         {
-            let whole = (Key::Extent(ino, file.size), Value::Extent(Extent { start: 0, content: Content::Zero }));
-            return Ok([whole].into_iter().filter(|(key, _)| (from..to).contains(&key)).take(max).collect());
+            return Ok(allocation.extents(ino, first_end).take_while(|(key, _)| key < to).take(max).collect());
         }
         self.records.range(from, to, max)
     }
@@ -141,9 +142,11 @@ impl Store for State<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::EXTENTS_AT_ONCE;
     use crate::meta::locks::{FileLocks, LockKind};
-    use crate::meta::ops::{Link, Lock, Unlock};
-    use crate::meta::testing::{World, name};
+    use crate::meta::ops::{Link, Lock, SetAttr, Unlock};
+    use crate::meta::testing::{SET_NOTHING, World, name};
+    use proptest::prelude::*;
 
     const FILE: Ino = Ino(2);
     const UNLOCK: Unlock = Unlock { ino: FILE, owner: 1, kind: LockKind::Flock, start: 0, end: u64::MAX };
@@ -155,20 +158,86 @@ mod tests {
     /// Returns the answer if the mount decides the operation, and keeps its changes.
     fn decide(records: &mut Records, op: impl Into<Op>) -> Option<Answer> {
         let by = (Some(SessionId(1)), &Cred::ROOT);
-        let Outcome::Change(change) = predict(records, by, &op.into(), Stamp::default(), None) else { return None };
+        let Outcome::Change(change) = predict(records, by, &op.into(), Stamp::default(), None, |_| true) else {
+            return None;
+        };
+        if let Some(file) = change.replay.op.changes_bytes_of() {
+            records.keep_allocation(file, &change.records);
+        }
         records.keep(change.records, 0);
         Some(change.answer)
     }
 
-    /// Returns the records of a file that the first owner has locked.
-    fn locked() -> Records {
+    /// Returns a state with an empty file, and its holder's records.
+    fn empty() -> (World, Records) {
         let (mut world, mut records) = (World::new(), Records::default());
         assert_eq!(world.file("file"), FILE);
+        fetch(&world, &mut records);
+        (world, records)
+    }
+
+    fn fetch(world: &World, records: &mut Records) {
         records.keep([(Key::Inode(FILE), world.store.get(&Key::Inode(FILE)).unwrap())], 0);
+    }
+
+    fn write(offset: u64, len: u64) -> Op {
+        let data = WriteData::Inline(vec![1; len as usize].into());
+        Write { ino: FILE, at: WriteAt::Offset(offset), data, kill_suid: false }.into()
+    }
+
+    fn truncate(size: u64) -> Op {
+        SetAttr { ino: FILE, size: Some(size), ..SET_NOTHING }.into()
+    }
+
+    /// Returns the records of a file that the first owner has locked.
+    fn locked() -> Records {
+        let (_, mut records) = empty();
         assert_eq!(decide(&mut records, lock(1, None)), None, "the locks are not known");
         records.keep_locks(FILE, FileLocks::default(), 0);
         assert_eq!(decide(&mut records, lock(1, None)), Some(Answer::Done));
         records
+    }
+
+    proptest! {
+        #[test]
+        fn a_file_with_holes_has_the_allocated_size_of_the_state(steps in prop::collection::vec((0..20u64, 0..5u64), 1..40)) {
+            let (mut world, mut records) = empty();
+            for (at, len) in steps {
+                let op = if len == 0 { truncate(at * 1_000) } else { write(at * 1_000, len * 1_000) };
+                prop_assert!(decide(&mut records, op.clone()).is_some());
+                world.run(&Cred::ROOT, op).unwrap();
+                let sizes = |file: &Inode| (file.size, file.allocated, file.content);
+                prop_assert_eq!(records.inode(FILE).map(sizes), Some(sizes(&world.inode(FILE))));
+            }
+        }
+    }
+
+    #[test]
+    fn adjacent_writes_make_one_range() {
+        let (_, mut records) = empty();
+        for offset in [3, 5, 4, 2, 6, 4] {
+            decide(&mut records, write(offset, 1)).unwrap();
+        }
+        assert_eq!(records.allocation(FILE).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn holes_are_unknown_after_a_change_by_the_nodes() {
+        let (mut world, mut records) = empty();
+        decide(&mut records, write(10, 1)).unwrap();
+        world.write(FILE, 10, &[1]);
+        fetch(&world, &mut records);
+        assert!(records.allocation(FILE).is_some(), "the content is the same");
+        world.write(FILE, 5, &[1]);
+        fetch(&world, &mut records);
+        assert_eq!([write(5, 1), truncate(0), truncate(99)].map(|op| decide(&mut records, op)), [None, None, None]);
+    }
+
+    #[test]
+    fn the_nodes_free_very_many_ranges() {
+        let (_, mut records) = empty();
+        (0..=EXTENTS_AT_ONCE as u64).for_each(|number| _ = decide(&mut records, write(2 * number, 1)).unwrap());
+        assert_eq!(decide(&mut records, truncate(0)), None);
     }
 
     #[test]

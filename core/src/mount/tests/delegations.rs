@@ -1,11 +1,12 @@
 //! Conversations in which a node gives a mount that works ahead an unusual reply.
 
 use super::*;
-use crate::meta::ops::{GetAttr, Mkdir, Return, SetAttr};
+use crate::meta::ops::{Create, GetAttr, Mkdir, Return, SetAttr, Unlink};
 use crate::meta::{Key, Terms, Value};
 use crate::types::Object;
 
 const DIR: Ino = Ino(100);
+const ORPHAN: Ino = Ino(101);
 
 impl Script {
     /// A mount whose first command removes a file, and whose second one reserves numbers.
@@ -68,6 +69,30 @@ impl Script {
         s.call(Call::Ask(GetAttr { ino: DIR }.into()));
         assert!(s.valid().is_some_and(|valid| valid.attr > 0));
         s
+    }
+
+    /// A mount with an open file that has no name. The nodes have all five commands.
+    fn with_an_orphan() -> Script {
+        let (mut s, name) = (Script::making_a_directory(), Name::first());
+        s.directory_comes();
+        let (exclusive, truncate, read, write) = (true, false, true, true);
+        s.call(Call::Create(Create { dir: DIR, name: name.clone(), mode: 0o666, exclusive, truncate, read, write }));
+        s.call(Call::Do(Unlink { dir: DIR, name }.into()));
+        s.wait(100_000);
+        (4..=5).for_each(|number| s.done(number));
+        s
+    }
+
+    /// Whether a write to the orphan ends at once.
+    fn writes_ahead(&mut self) -> bool {
+        let data = Bytes::from_static(b"bytes");
+        let write = self.call(Call::Write { ino: ORPHAN, at: WriteAt::End, data, kill_suid: false, mapped: false });
+        self.outcomes().iter().any(|(call, outcome)| *call == write && outcome.is_ok())
+    }
+
+    fn keeps_orphan(&mut self) -> bool {
+        self.says(ToMount::WhoHolds { round: 1, inos: vec![ORPHAN] });
+        self.told().contains(&ToNode::Holds { round: 1, inos: vec![ORPHAN] })
     }
 
     /// Recalls the directory. Returns the number of the message that offers its copy.
@@ -157,4 +182,23 @@ fn the_kernel_forgets_an_object_whose_handover_fails() {
         s.forgot(Object::Whole(DIR), true);
         assert!(s.returns_directory());
     }
+}
+
+#[test]
+fn an_orphan_is_not_freed_before_its_writes_are_applied() {
+    let mut s = Script::with_an_orphan();
+    assert!(s.writes_ahead());
+    s.call(Call::Release(Handle(1)));
+    assert!(s.keeps_orphan());
+    s.wait(100_000);
+    s.done(6);
+    assert!(!s.keeps_orphan());
+    assert!(!s.writes_ahead(), "the nodes may free it now");
+}
+
+#[test]
+fn an_open_orphan_stays_delegated_during_a_pause() {
+    let mut s = Script::with_an_orphan();
+    s.wait(1_400_000);
+    assert!(s.writes_ahead());
 }

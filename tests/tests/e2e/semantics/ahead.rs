@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use rustix::process::{FlockType, Signal, fcntl_getlk};
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -83,6 +83,43 @@ fn commits_during(mount: &Mount, script: &str) -> u64 {
     let before = mount.received("replies");
     sh(mount.dir(), script);
     mount.received("replies") - before
+}
+
+/// Assemblers and linkers leave holes, and `tmpfile` removes its file before the first write.
+#[test]
+fn files_with_holes_or_without_a_name_are_written_ahead() {
+    const WRITES: u64 = 200;
+    go_first();
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut names = (0..).map(|number| number.to_string());
+    for is_removed in [false, true] {
+        // On a busy machine a lease may run out, and then each change waits.
+        eventually_ok(PATIENCE, || {
+            let name = names.next().unwrap();
+            let (file, mut bytes) = (File::create_new(a.path(&name)).unwrap(), vec![0; 300_000]);
+            if is_removed {
+                fs::remove_file(a.path(&name)).unwrap();
+            }
+            let before = a.received("replies");
+            file.set_len(bytes.len() as u64).unwrap();
+            for number in 0..WRITES {
+                let (at, mut found) = (number * 77_777 % 290_000, [0; 2_000]);
+                file.read_exact_at(&mut found, at).unwrap();
+                assert!(bytes[at as usize..].starts_with(&found));
+                file.write_all_at(&[number as u8; 1_000], at).unwrap();
+                bytes[at as usize..][..1_000].fill(number as u8);
+            }
+            let (commits, blocks) = (a.received("replies") - before, file.metadata().unwrap().blocks());
+            if !is_removed {
+                assert!(fs::read(b.path(&name)).unwrap() == bytes);
+                assert_eq!(fs::metadata(b.path(&name)).unwrap().blocks(), blocks);
+            }
+            file.sync_all().unwrap();
+            if commits < WRITES / 4 { Ok(()) } else { Err(format!("{commits} commits")) }
+        });
+    }
+    cluster.assert_sound();
 }
 
 #[test]

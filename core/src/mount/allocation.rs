@@ -1,0 +1,63 @@
+//! # The allocated ranges of a delegated file
+//!
+//! A write makes a file's allocated size grow by the holes that it fills, so a holder has to know these. The inode shows
+//! whether a file has none. From there, the holder follows the holes that its own writes and truncations leave.
+//! Assemblers and linkers write every file in this way.
+//!
+//! Operations see each range as one extent, whatever pieces the nodes have there.
+//!
+//! Invariant: the ranges do not touch each other, and they count for one version of the content only.
+
+use crate::meta::{Content, Extent, Inode, Key, Value};
+use crate::types::{Ino, Kind, Version};
+use std::collections::BTreeMap;
+
+/// Whether an object has no holes.
+pub(super) fn is_dense(inode: &Inode) -> bool {
+    inode.kind != Kind::File || inode.allocated == inode.size && inode.covers == 0
+}
+
+#[derive(Clone)]
+pub(super) struct Allocation {
+    content: Version,
+    /// The start of each range, by its end.
+    starts: BTreeMap<u64, u64>,
+}
+
+impl Allocation {
+    pub(super) fn of_dense(file: &Inode) -> Allocation {
+        Allocation { content: file.content, starts: (file.size > 0).then_some((file.size, 0)).into_iter().collect() }
+    }
+
+    pub(super) fn is_of(&self, file: &Inode) -> bool {
+        self.content == file.content && file.covers == 0
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.starts.len()
+    }
+
+    /// Returns the ranges that end at this offset or later, as extents.
+    pub(super) fn extents(&self, ino: Ino, first_end: u64) -> impl Iterator<Item = (Key, Value)> {
+        let extent = |start| Value::Extent(Extent { start, content: Content::Zero });
+        self.starts.range(first_end..).map(move |(end, start)| (Key::Extent(ino, *end), extent(*start)))
+    }
+
+    /// Applies the changes that an operation has made to these extents. They have led to this version.
+    pub(super) fn follow(&mut self, changes: &BTreeMap<Key, Option<Value>>, content: Version) {
+        let mut new = Vec::new();
+        for (key, value) in changes {
+            let Key::Extent(_, end) = key else { continue };
+            self.starts.remove(end);
+            if let Some(Value::Extent(extent)) = value {
+                new.push((extent.start, *end));
+            }
+        }
+        for (start, end) in new {
+            let start = self.starts.remove(&start).unwrap_or(start);
+            let adjacent = self.starts.range(end..).next().filter(|(_, start)| **start == end);
+            self.starts.insert(adjacent.map_or(end, |(end, _)| *end), start);
+        }
+        self.content = content;
+    }
+}
