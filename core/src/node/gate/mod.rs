@@ -118,12 +118,16 @@ impl Gate {
 
     /// Removes the copies that a mount has given back without a recall.
     pub(super) fn gave_back(&mut self, conn: Conn, objects: &[Object], here: &Here) {
+        for offer in self.offers.iter_mut().filter(|offer| offer.conn == conn) {
+            objects.iter().for_each(|object| _ = offer.objects.remove(object));
+        }
         self.copies.gave_back(conn, objects, &*here.state.read());
     }
 
     /// Handles a mount's report that it has no copies.
     pub(super) fn has_none(&mut self, conn: Conn) {
         self.without_copies.insert(conn);
+        self.offers.iter_mut().filter(|offer| offer.conn == conn).for_each(|offer| offer.objects.clear());
         self.without_lease.remove(&conn);
         if self.tokens.is_in_tree() {
             self.copies.empty(conn);

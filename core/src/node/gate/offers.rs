@@ -11,6 +11,7 @@ use super::{CopyUse, Gate, Here, Outbox, Tokens};
 use crate::node::io::Conn;
 use crate::session::ToMount;
 use crate::types::{Ino, Object, SessionId};
+use std::collections::BTreeSet;
 
 /// Half of the time for which a mount waits for the answer.
 const TOKENS_WITHIN_US: u64 = 200_000;
@@ -20,15 +21,15 @@ pub(super) struct Offer {
     pub(super) conn: Conn,
     session: SessionId,
     id: u64,
-    objects: Vec<Object>,
+    pub(super) objects: BTreeSet<Object>,
     /// The tokens that may not be usable yet.
     awaited: Vec<Ino>,
     until: u64,
 }
 
 impl Offer {
-    /// Whether all tokens that will come have come, or the time is over.
-    fn is_due(&mut self, tokens: &Tokens, here: &Here) -> bool {
+    /// Returns whether the wait is over. Strikes off the tokens that have come, so that each is checked only once.
+    fn poll(&mut self, tokens: &Tokens, here: &Here) -> bool {
         let is_missing = |ino: &Ino| tokens.is_coming(*ino) || !tokens.is_current(*ino, here.applied());
         self.awaited.truncate(self.awaited.iter().rposition(is_missing).map_or(0, |last| last + 1));
         self.awaited.is_empty() || here.mono() >= self.until
@@ -52,9 +53,10 @@ impl Gate {
         let mut awaited = Vec::from_iter(objects.iter().map(Object::ino));
         awaited.dedup();
         awaited.retain(|ino| self.tokens.share(*ino, CopyUse::Saves, here.mono()) || self.tokens.is_coming(*ino));
+        let objects = BTreeSet::from_iter(objects);
         let mut offer = Offer { conn, session, id, objects, awaited, until: here.mono() + TOKENS_WITHIN_US };
         let waiting = self.offers.iter().filter(|offer| offer.conn == conn).count();
-        if offer.is_due(&self.tokens, here) || waiting >= WAITING_MAX {
+        if offer.poll(&self.tokens, here) || waiting >= WAITING_MAX {
             self.answer_offer(offer, here, out);
         } else {
             self.offers.push(offer);
@@ -63,7 +65,7 @@ impl Gate {
 
     /// Answers the offers whose wait is over.
     pub(in crate::node) fn answer_offers(&mut self, here: &Here, out: &mut Outbox) {
-        for offer in Vec::from_iter(self.offers.extract_if(.., |offer| offer.is_due(&self.tokens, here))) {
+        for offer in Vec::from_iter(self.offers.extract_if(.., |offer| offer.poll(&self.tokens, here))) {
             self.answer_offer(offer, here, out);
         }
     }
@@ -74,6 +76,6 @@ impl Gate {
                 && self.can_recall(object, here, |tokens, ino| tokens.holds(ino))
                 && self.copies.give(conn, object, CopyUse::Saves, here.mono())
         });
-        out.tell(conn, ToMount::Kept { id, objects });
+        out.tell(conn, ToMount::Kept { id, objects: Vec::from_iter(objects) });
     }
 }

@@ -54,3 +54,11 @@ fn only_a_few_offers_wait_for_tokens_and_not_for_long() {
     cluster.pass(300_000);
     assert_eq!(cluster.told(A), refusals(0..8));
 }
+
+#[test]
+fn a_copy_that_goes_back_during_the_wait_is_not_listed() {
+    let (mut cluster, node, _) = holding();
+    cluster.peers.get_mut(&node).unwrap().inbox.push(Input::Mount { conn: A, message: offer(3) });
+    cluster.says_at(node, A, ToNode::GaveBack(vec![Object::Whole(DIR)]));
+    assert_eq!(cluster.told(A), [ToMount::Kept { id: 3, objects: Vec::new() }]);
+}
