@@ -12,7 +12,8 @@ use crate::meta::{Content, Extent, Inode, Key, Value};
 use crate::types::{Ino, Kind, Version};
 use std::collections::BTreeMap;
 
-/// Whether an object has no holes.
+/// Whether an object seems to have no holes. Space beyond the end may hide holes of just the same size. The holder's
+/// allocated size is then too large until the nodes report theirs.
 pub(super) fn is_dense(inode: &Inode) -> bool {
     inode.kind != Kind::File || inode.allocated == inode.size && inode.covers == 0
 }
@@ -20,17 +21,22 @@ pub(super) fn is_dense(inode: &Inode) -> bool {
 #[derive(Clone)]
 pub(super) struct Allocation {
     content: Version,
+    allocated: u64,
     /// The start of each range, by its end.
     starts: BTreeMap<u64, u64>,
 }
 
 impl Allocation {
     pub(super) fn of_dense(file: &Inode) -> Allocation {
-        Allocation { content: file.content, starts: (file.size > 0).then_some((file.size, 0)).into_iter().collect() }
+        Allocation {
+            content: file.content,
+            allocated: file.size,
+            starts: (file.size > 0).then_some((file.size, 0)).into_iter().collect(),
+        }
     }
 
     pub(super) fn is_of(&self, file: &Inode) -> bool {
-        self.content == file.content && file.covers == 0
+        (self.content, self.allocated) == (file.content, file.allocated) && file.covers == 0
     }
 
     pub(super) fn count(&self) -> usize {
@@ -43,8 +49,8 @@ impl Allocation {
         self.starts.range(first_end..).map(move |(end, start)| (Key::Extent(ino, *end), extent(*start)))
     }
 
-    /// Applies the changes that an operation has made to these extents. They have led to this version.
-    pub(super) fn follow(&mut self, changes: &BTreeMap<Key, Option<Value>>, content: Version) {
+    /// Applies the changes that an operation has made to these extents. They have led to this inode.
+    pub(super) fn follow(&mut self, changes: &BTreeMap<Key, Option<Value>>, file: &Inode) {
         let mut new = Vec::new();
         for (key, value) in changes {
             let Key::Extent(_, end) = key else { continue };
@@ -58,6 +64,6 @@ impl Allocation {
             let adjacent = self.starts.range(end..).next().filter(|(_, start)| **start == end);
             self.starts.insert(adjacent.map_or(end, |(end, _)| *end), start);
         }
-        self.content = content;
+        (self.content, self.allocated) = (file.content, file.allocated);
     }
 }

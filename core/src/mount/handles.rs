@@ -50,7 +50,7 @@ impl Handles {
     }
 
     fn any(&self, ino: Ino, is: impl Fn(&Opened) -> bool) -> bool {
-        self.opened.values().any(|opened| opened.ino == ino && is(opened))
+        self.opened.values().rev().any(|opened| opened.ino == ino && is(opened))
     }
 
     /// Whether a program has this object open.

@@ -4,9 +4,11 @@
 //! the file's content, and stays true for that version for ever. So a layout needs no copy of its own: it answers a
 //! read while the mount's copy of the inode, or its own record, has the same version.
 //!
-//! A holder also keeps the bytes of the short files that it writes ahead, so that reading them needs no commit. If such a
-//! write is lost, another mount may give its version to other bytes. So these layouts end with the session, and answer
-//! for a returned file only when its changes are applied.
+//! A holder also keeps the bytes of the short files that it writes ahead, so that reading them needs no commit. A file
+//! with holes counts as short up to one window.
+//!
+//! If such a write is lost, another mount may give its version to other bytes. So these layouts end with the session,
+//! and answer for a returned file only when its changes are applied.
 //!
 //! Slices move without notice. After a read has missed one, the mount drops all layouts.
 
@@ -60,7 +62,7 @@ impl Layouts {
         room: usize,
     ) {
         // A program that leaves holes jumps about, and the C library reads the block at which each jump ends.
-        let longest = if is_dense(after) { INLINE_WRITE_MAX as u64 } else { WINDOW };
+        let longest = if is_dense(before) && is_dense(after) { INLINE_WRITE_MAX as u64 } else { WINDOW };
         if after.size > longest {
             return self.carry_over(ino, offset..offset + data.len() as u64, [before, after]);
         }
@@ -76,7 +78,7 @@ impl Layouts {
     }
 
     fn carry_over(&mut self, ino: Ino, written: Range<u64>, [before, after]: [&Inode; 2]) {
-        if before.size <= INLINE_WRITE_MAX as u64 {
+        if written.start < WINDOW {
             self.remove((ino, 0));
         }
         let windows = (ino, 0)..(ino, CARRIED_MAX);

@@ -7,7 +7,7 @@
 use super::allocation::{Allocation, is_dense};
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;
-use crate::meta::{Entry, Fault, Inode, Key, Store, Value};
+use crate::meta::{Entry, Fault, Inode, Key, Op, Store, Value};
 use crate::types::{Cookie, Ino, Kind, Name};
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -155,15 +155,23 @@ impl Records {
         }
     }
 
-    /// Follows a predicted change of a file's bytes, before its records are kept.
-    pub(super) fn keep_allocation(&mut self, ino: Ino, changes: &BTreeMap<Key, Option<Value>>) {
+    /// Keeps the changes of an operation that the mount has made ahead.
+    pub(super) fn keep_predicted(&mut self, op: &Op, changes: BTreeMap<Key, Option<Value>>, now: u64) {
+        if let Some(file) = op.changes_bytes_of() {
+            self.keep_allocation(file, &changes);
+        }
+        self.keep(changes, now);
+    }
+
+    /// Follows a change of a file whose ranges were known before.
+    fn keep_allocation(&mut self, ino: Ino, changes: &BTreeMap<Key, Option<Value>>) {
         let known = self.take_allocation(ino);
         if let Some(Some(Value::Inode(after))) = changes.get(&Key::Inode(ino))
             && !is_dense(after)
             && let Some(mut known) = self.inode(ino).filter(|file| is_dense(file)).map(Allocation::of_dense).or(known)
             && self.ranges + known.count() < RANGES_MAX
         {
-            known.follow(changes, after.content);
+            known.follow(changes, after);
             self.ranges += known.count();
             self.sparse.insert(ino, known);
         }

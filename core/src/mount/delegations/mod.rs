@@ -160,10 +160,7 @@ impl Delegations {
     /// Keeps the records of a change that the mount has made ahead.
     pub(super) fn changed(&mut self, replay: &Replay, records: BTreeMap<Key, Option<Value>>, now: u64) {
         self.use_number(replay.made);
-        if let Some(file) = replay.op.changes_bytes_of() {
-            self.records.keep_allocation(file, &records);
-        }
-        self.records.keep(records, now);
+        self.records.keep_predicted(&replay.op, records, now);
         self.has_made(replay.made, now);
         self.habits.count_ahead(&replay.op, now);
     }

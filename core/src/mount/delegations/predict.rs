@@ -58,6 +58,7 @@ pub(super) fn predict(
         *replay.op = Write { at: WriteAt::Offset(*offset), ..write.clone() }.into();
     }
     let changes = txn.into_changes();
+    // The mount cannot follow covers, and a file that only grows has not read the ranges that the mount may lack.
     if let Some(ino) = file
         && let Some(Some(Value::Inode(after))) = changes.get(&Key::Inode(ino))
         && (after.covers > 0 || records.allocation(ino).is_none())
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
     use crate::limits::EXTENTS_AT_ONCE;
     use crate::meta::locks::{FileLocks, LockKind};
-    use crate::meta::ops::{Link, Lock, SetAttr, Unlock};
+    use crate::meta::ops::{Fallocate, FallocateHow, Link, Lock, SetAttr, Unlock};
     use crate::meta::testing::{SET_NOTHING, World, name};
     use proptest::prelude::*;
 
@@ -161,10 +162,7 @@ mod tests {
         let Outcome::Change(change) = predict(records, by, &op.into(), Stamp::default(), None, |_| true) else {
             return None;
         };
-        if let Some(file) = change.replay.op.changes_bytes_of() {
-            records.keep_allocation(file, &change.records);
-        }
-        records.keep(change.records, 0);
+        records.keep_predicted(&change.replay.op, change.records, 0);
         Some(change.answer)
     }
 
@@ -231,6 +229,21 @@ mod tests {
         world.write(FILE, 5, &[1]);
         fetch(&world, &mut records);
         assert_eq!([write(5, 1), truncate(0), truncate(99)].map(|op| decide(&mut records, op)), [None, None, None]);
+    }
+
+    #[test]
+    fn holes_that_space_beyond_the_end_has_hidden_fail_no_write() {
+        let (mut world, mut records) = empty();
+        let beyond = Fallocate { ino: FILE, offset: 100, len: 100, how: FallocateHow::Allocate, keep_size: true };
+        world.run(&Cred::ROOT, truncate(100)).and(world.run(&Cred::ROOT, beyond)).unwrap();
+        fetch(&world, &mut records);
+        for op in [truncate(50), write(200, 1)] {
+            decide(&mut records, op.clone()).unwrap();
+            world.run(&Cred::ROOT, op).unwrap();
+        }
+        fetch(&world, &mut records);
+        let outcome = predict(&records, (None, &Cred::ROOT), &write(0, 1), Stamp::default(), None, |_| true);
+        assert!(matches!(outcome, Outcome::Unknown));
     }
 
     #[test]
