@@ -115,7 +115,7 @@ impl Delegations {
             self.leaving.remove(ino);
             self.loading.left(*ino);
             self.handover.left(*ino);
-            self.parents.extend(self.records.inode(*ino).map(|inode| (*ino, inode.parent)));
+            self.parents.extend(self.parent_of(*ino).map(|parent| (*ino, parent)));
         }
         let command = |inos: &[Ino]| {
             let (dirs, others) = inos.iter().partition(|ino| self.records.remove(**ino) == Some(Kind::Directory));
@@ -124,14 +124,18 @@ impl Delegations {
         inos.chunks(DELEGATED_AT_ONCE).map(command).collect()
     }
 
+    /// Returns the directory in which a delegated object has its name.
+    fn parent_of(&self, ino: Ino) -> Option<Ino> {
+        self.records.inode(ino).filter(|inode| inode.nlink > 0).map(|inode| inode.parent)
+    }
+
     /// Drops everything that belonged to the session. Returns the objects that were delegated.
     pub(crate) fn end(&mut self, unsaved: &[Ino]) -> Vec<Ino> {
         // Programs also sync and publish whole trees.
         let mut lost = BTreeSet::new();
         for mut ino in unsaved.iter().copied() {
             while lost.insert(ino) {
-                let parent = self.records.inode(ino).map(|inode| &inode.parent).or(self.parents.get(&ino));
-                ino = parent.copied().unwrap_or(Ino::ROOT);
+                ino = self.parent_of(ino).or(self.parents.get(&ino).copied()).unwrap_or(Ino::ROOT);
             }
         }
         lost.into_iter().for_each(|ino| self.losses.add(ino));
@@ -146,9 +150,19 @@ impl Delegations {
 mod tests {
     use super::*;
     use crate::meta::testing::World;
-    use crate::meta::{Key, Store};
+    use crate::meta::{Key, Store, Value};
     use crate::mount::delegations::Report;
     use crate::types::Cred;
+
+    #[test]
+    fn the_loss_of_a_temporary_file_is_not_reported_for_its_former_directory() {
+        let (mut world, mut delegations, parent) = (World::new(), Delegations::default(), Ino(9));
+        let file = world.file("file");
+        let orphan = Inode { nlink: 0, parent, ..world.inode(file) };
+        delegations.records.keep([(Key::Inode(file), Some(Value::Inode(orphan)))], 0);
+        delegations.end(&[file]);
+        assert_eq!([file, parent].map(|ino| delegations.losses.report(ino, Report::Sync)), [true, false]);
+    }
 
     #[test]
     fn a_loss_is_reported_for_the_directories_above_though_their_return_was_under_way() {
