@@ -50,6 +50,10 @@ impl Process {
             (4, _) if rng.one_in(4) => {
                 self.script.extend((0..12).map(|name| Act::Unlink { dir: self.home[0], name: name % NAMES as NameId }))
             }
+            (5, _) if rng.one_in(8) => {
+                let walk = self.known.iter().cycle().take(12);
+                self.script.extend(walk.map(|&ino| Act::Chmod { ino, mode: 0o600 | rng.below(64) as u16 }))
+            }
             _ => {}
         }
         let all = (std::mem::replace(&mut self.dirs, self.home.clone()), self.log.take());

@@ -6,7 +6,8 @@
 //!   unlink a/b/f --> b, and the files near f
 //!                --> if the sweep has removed a directory from a: the other directories in a, with their contents
 //! ```
-//! The next request goes out while the program is still busy with the last one.
+//! The next request goes out while the program is still busy with the last one. A walk that changes attributes takes
+//! only files of the current directory.
 //!
 //! Invariant: a request takes no more objects from other directories than the sweep has removed so far.
 
@@ -28,6 +29,7 @@ impl Delegations {
     pub(crate) fn ask_for(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
         let subject = match op {
             Op::Write(Write { ino, data: WriteData::Inline(_), .. }) => *ino,
+            Op::SetAttr(set) => return self.ask_in_walk(set.ino, op, copies, now),
             op => op.names().last()?.0,
         };
         let takes_files = self.habits.is_in_a_sweep(op, now) && !matches!(op, Op::Rmdir(_));
@@ -54,6 +56,22 @@ impl Delegations {
     pub(crate) fn ask_ahead_of(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
         let is_due = self.habits.is_in_a_sweep(op, now) && self.habits.runs_low() && self.may_grow(now);
         self.request(is_due.then(|| self.swept_next(op, DELEGATED_AT_ONCE, copies))?, now)
+    }
+
+    /// Asks for a file and those beside it, if a walk changes its attributes. Files with near numbers come first.
+    fn ask_in_walk(&mut self, ino: Ino, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
+        let walked = self.habits.walked(op, now).filter(|_| self.may_grow(now) && self.is_wanted(ino, now))?;
+        let dir = copies.cache.inode(ino).filter(|file| file.kind != Kind::Directory)?.parent;
+        if self.habits.is_quiet(dir, now) || !self.habits.asks_for(ino, op, now) {
+            return None;
+        }
+        let reach = DELEGATED_AT_ONCE as u64;
+        let near = copies.cache.inodes(Ino(ino.0.saturating_sub(reach))..Ino(ino.0 + reach));
+        let beside = near.filter(|(_, file)| file.parent == dir && file.kind != Kind::Directory);
+        let mut inos = Vec::from_iter(beside.map(|(ino, _)| ino).filter(|ino| self.is_wanted(*ino, now)));
+        inos.sort_unstable_by_key(|other| other.0.abs_diff(ino.0));
+        inos.truncate(2 * walked);
+        self.request(inos, now)
     }
 
     fn request(&mut self, mut inos: Vec<Ino>, now: u64) -> Option<Op> {

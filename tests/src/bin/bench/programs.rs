@@ -25,6 +25,7 @@ pub(crate) const WRITING: Script = &[
     ("rm -rf", "rm -rf tree"),
     ("sqlite3, 200 commits", "sqlite3 db < $INPUT/commits.sql"),
     ("cc, N / 25 files", "for i in $(seq 0 25 $((N - 1))); do echo \"int f$i() {}\" > $i.c; cc -g -w -c $i.c; done"),
+    ("chmod -R, other mount", "chmod -R g+w $OTHER/clone"),
 ];
 
 /// One mount makes the files, and the other one reads them.

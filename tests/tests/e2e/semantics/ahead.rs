@@ -165,6 +165,24 @@ fn removing_a_tree_waits_for_few_commits() {
 }
 
 #[test]
+fn changing_all_modes_in_a_tree_waits_for_few_commits() {
+    go_first();
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut trees = 0..;
+    // On a busy machine a lease may run out, and then each change waits.
+    eventually_ok(2 * PATIENCE, || {
+        let tree = trees.next().unwrap();
+        sh(b.dir(), &format!("for d in a b c; do mkdir -p {tree}/$d; (cd {tree}/$d; seq 200 | xargs touch); done"));
+        sh(a.dir(), &format!("ls -lR {tree}"));
+        let commits = commits_during(&a, &format!("chmod -R 751 {tree}"));
+        assert_eq!(sh(b.dir(), &format!("find {tree} ! -perm 751")), "");
+        if commits <= 150 { Ok(()) } else { Err(format!("{commits} commits")) }
+    });
+    cluster.assert_sound();
+}
+
+#[test]
 fn the_kernel_keeps_what_a_holder_has_made_until_another_mount_changes_it() {
     const ROUNDS: u64 = 100;
     let cluster = Cluster::start();
