@@ -43,7 +43,7 @@ struct Arguments {
     /// Print JSON instead of a table.
     #[arg(long)]
     json: bool,
-    /// Time tar, cp, git, rm and sqlite3 on a tree of N files, instead of single operations.
+    /// Time tar, cp, git, rm, sqlite3, cc and chmod on a tree of N files, instead of single operations.
     #[arg(long, conflicts_with_all = ["json", "verbose"])]
     programs: bool,
     /// Time ls, grep, find, git status and dd on files that the other mount has made: N, 30 N and 5 N of them.
