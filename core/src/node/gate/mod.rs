@@ -21,8 +21,8 @@
 //! * Tokens: [`tokens`] has those of this node, [`pass`] moves them between the nodes, and [`edges`] makes sure that no
 //!   message about them is lost.
 //! * Questions: [`questions`] has those that wait, and [`answer`] answers them.
-//! * Delegations: [`holders`] has mounts return them. Only for these do questions wait. [`offers`] lists the copies
-//!   that a holder keeps.
+//! * Delegations: [`holders`] has mounts return them. Only for these do questions wait. [`handover`] lists the
+//!   copies of a holder's [`offer`].
 //! * [`rows`] lists copies for people.
 
 mod admission;
@@ -30,9 +30,10 @@ mod admit;
 mod answer;
 mod copies;
 mod edges;
+mod handover;
 mod holders;
 mod lend;
-mod offers;
+mod offer;
 mod pass;
 mod questions;
 mod rows;
@@ -54,7 +55,7 @@ use crate::types::{Ino, NodeId, Object};
 use admission::Admission;
 use copies::Copies;
 use holders::Holders;
-use offers::Offer;
+use offer::Offer;
 use questions::Questions;
 use std::collections::{BTreeMap, BTreeSet};
 use tokens::Tokens;

@@ -1,4 +1,4 @@
-//! # Offers: the copies that a holder asks its node to list before a return
+//! # The handover: the copies that a holder asks its node to list before a return
 //!
 //! A node lists a copy only under the object's token, and a holder has needed none so far. So the node requests the
 //! tokens that it lacks, and answers when they have come. The leader has them at once, as a rule.
@@ -7,34 +7,16 @@
 //! * a copy is listed only if its object is delegated to the mount at the time of the answer;
 //! * at most [`WAITING_MAX`] offers of a mount wait, each for [`TOKENS_WITHIN_US`] at most.
 
-use super::{CopyUse, Gate, Here, Outbox, Tokens};
+use super::offer::Offer;
+use super::{CopyUse, Gate, Here, Outbox};
 use crate::node::io::Conn;
 use crate::session::ToMount;
-use crate::types::{Ino, Object, SessionId};
+use crate::types::{Object, SessionId};
 use std::collections::BTreeSet;
 
 /// Half of the time for which a mount waits for the answer.
 const TOKENS_WITHIN_US: u64 = 200_000;
 const WAITING_MAX: usize = 8;
-
-pub(super) struct Offer {
-    pub(super) conn: Conn,
-    session: SessionId,
-    id: u64,
-    pub(super) objects: BTreeSet<Object>,
-    /// The tokens that may not be usable yet.
-    awaited: Vec<Ino>,
-    until: u64,
-}
-
-impl Offer {
-    /// Returns whether the wait is over. Strikes off the tokens that have come, so that each is checked only once.
-    fn poll(&mut self, tokens: &Tokens, here: &Here) -> bool {
-        let is_missing = |ino: &Ino| tokens.is_coming(*ino) || !tokens.is_current(*ino, here.applied());
-        self.awaited.truncate(self.awaited.iter().rposition(is_missing).map_or(0, |last| last + 1));
-        self.awaited.is_empty() || here.mono() >= self.until
-    }
-}
 
 impl Gate {
     /// Requests the tokens for a holder's copies, and answers if none of them is missing.
