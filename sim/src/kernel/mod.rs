@@ -101,7 +101,10 @@ impl Kernel {
     pub(crate) fn hear(&mut self, act: &Act, since: Since, outcome: &Outcome, valid: Valid) {
         if let Ok(Done::Answer(Answer::Attr(attr)) | Done::Opened { attr, .. }) = outcome {
             self.known.insert(attr.ino);
-            self.hear_owner(act, attr, since);
+            // The reply to an OPEN has only the handle.
+            if !matches!(act, Act::Open { .. }) {
+                self.hear_owner(act, attr, since);
+            }
             if !self.forgot_since(attr.ino, since) {
                 self.pages.see(attr);
             } else if matches!(act, Act::Truncate { .. }) {
