@@ -130,8 +130,9 @@ impl State {
 
     /// Returns the report of an operation that a mount has carried out ahead, and that has failed here.
     pub(super) fn why_replay_failed(&self, session: SessionId, op: &Op, reply: Reply) -> Output {
-        let used = op.uses_or_locks(&*self.read());
-        match used.into_iter().find(|ino| self.revokes_some() && self.holder(*ino) != Some(session)) {
+        // Directories come first: a name in a revoked one may refer to an object that the mount has never held.
+        let mut used = op.names().into_iter().map(|(dir, _)| dir).chain(op.uses_or_locks(&*self.read()));
+        match used.find(|ino| self.revokes_some() && self.holder(*ino) != Some(session)) {
             Some(ino) => Output::CameTooLate { session, ino },
             None => Output::Mispredicted { session, what: op.name(), reply },
         }
