@@ -11,10 +11,12 @@ use baton_proto::{FORMAT_OLDEST, FORMAT_VERSION, services};
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::io::IsTerminal;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The interval at which the command looks at a node that leaves.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The time for which the order to leave is repeated while no node leads.
+const ELECTED_WITHIN: Duration = Duration::from_secs(15);
 
 /// Remove a node from the cluster for good, or keep it after all
 ///
@@ -84,7 +86,7 @@ impl Rm {
     fn run(self) -> Result<(), Failure> {
         let (addresses, node) = cluster_and_node(&self.cluster, self.node)?;
         runtime()?.block_on(async {
-            order(&addresses, Change::Leave(node)).await?;
+            order_to_leave(&addresses, node).await?;
             if self.no_wait {
                 say!("node {node} is being removed; baton status shows the progress");
                 return Ok(());
@@ -111,6 +113,17 @@ fn speaking() -> ChangeMembersRequest {
 async fn order(addresses: &[String], change: Change) -> Result<ChangeMembersReply, Failure> {
     let request = ChangeMembersRequest { change: Some(change), ..speaking() };
     leader(addresses).await?.change_members(request).await.map(tonic::Response::into_inner).map_err(told)
+}
+
+/// Orders a node to leave, also during an election. A repeated order changes nothing.
+async fn order_to_leave(addresses: &[String], node: u64) -> Result<(), Failure> {
+    let began = Instant::now();
+    loop {
+        match order(addresses, Change::Leave(node)).await {
+            Err(Failure::Unhealthy(_)) if began.elapsed() < ELECTED_WITHIN => tokio::time::sleep(LOOK_EVERY).await,
+            outcome => return outcome.map(drop),
+        }
+    }
 }
 
 async fn wait_until_gone(addresses: &[String], node: u64, lose_data: bool) -> Result<(), Failure> {

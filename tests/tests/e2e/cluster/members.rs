@@ -314,3 +314,17 @@ fn a_read_of_bytes_that_only_a_removed_node_had_fails_and_does_not_wait() {
     eventually("the read ends", Duration::from_secs(60), || reader.is_finished().then_some(()));
     assert_eq!(Errno::from_io_error(&reader.join().unwrap().unwrap_err()), Some(Errno::IO));
 }
+
+#[test]
+fn a_removal_waits_for_an_election() {
+    let mut cluster = Cluster::start();
+    let leader = cluster.leader();
+    let [dead, late] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    cluster.wait_caught_up_in_log(late, Duration::from_secs(60));
+    cluster.kill(dead);
+    cluster.kill(late);
+    let rm = cluster.begin_removal(dead);
+    eventually("no node leads", Duration::from_secs(20), || cluster.status(leader).leader.is_none().then_some(()));
+    cluster.restart(late);
+    cluster.removed(dead, rm, Duration::from_secs(60));
+}
