@@ -121,8 +121,13 @@ fn number(rest: &mut &[u8]) -> Result<u64, CodecError> {
 
 pub fn encode_value(value: &Value) -> Result<Vec<u8>, CodecError> {
     let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    encode_value_into(value, &mut bytes).map(|()| bytes)
+}
+
+/// Appends an encoded value to a buffer.
+pub fn encode_value_into(value: &Value, bytes: &mut Vec<u8>) -> Result<(), CodecError> {
     bytes.push(FORMAT);
-    postcard::to_extend(value, bytes).map_err(CodecError::Value)
+    postcard::to_io(value, bytes).map(drop).map_err(CodecError::Value)
 }
 
 pub fn decode_value(bytes: &[u8]) -> Result<Value, CodecError> {

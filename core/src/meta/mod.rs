@@ -50,7 +50,7 @@ mod xattr;
 pub(crate) mod testing;
 
 pub use answer::{Answer, DirEntry, Layout, Piece, PieceSource, StatFs, Terms};
-pub use codec::{CodecError, decode_key, decode_value, encode_key, encode_value};
+pub use codec::{CodecError, decode_key, decode_value, encode_key, encode_value, encode_value_into};
 pub(crate) use content::is_crowded;
 pub use gather::{FilePosition, Gather, Gathered, Run as InlineRun, RunSizes};
 pub(crate) use older_names::index_older_names;

@@ -98,7 +98,7 @@ impl StoreThread {
                 // Changes that were queued before a snapshot may be older than the snapshot.
                 if to.index > state.applied().index {
                     self.room.wait();
-                    state.apply(to, changes.iter().map(|(key, value)| (key.clone(), value.clone())))?;
+                    state.apply(to, changes.iter())?;
                     self.dirty += changes.len() + 1;
                     self.since.get_or_insert_with(Instant::now);
                 }

@@ -178,7 +178,7 @@ mod tests {
         let entries = (1..=entries).map(|index| Entry { index, term: 2, ..Entry::default() }).collect();
         log.append(&LogWrite { entries, hard_state, ..LogWrite::default() }, true).unwrap();
         let giver = State::open(&dir.join("giver"), STATE_CACHE_BYTES).unwrap();
-        giver.apply(Mark { index: 9, term: 2 }, []).unwrap();
+        giver.apply(Mark { index: 9, term: 2 }, [(Key::Rules, None)]).unwrap();
         State::import(&folder.state(), STATE_CACHE_BYTES, 5, giver.export()).unwrap();
         config
     }

@@ -18,6 +18,7 @@
 //!   a wrong answer. The read then returns a [`Fault`], [`State::damage`] has the reason, and the node must stop and be
 //!   rebuilt.
 
+mod changes;
 mod checked;
 mod leftover;
 mod seal;
@@ -28,10 +29,10 @@ mod why;
 
 use super::{Mark, StorageError, sync_folder};
 use crate::unpoisoned::unpoisoned;
-use baton_core::meta::{Fault, Key, Store, Value, encode_key, encode_value};
+use baton_core::meta::{Fault, Key, Store, Value};
 use checked::CheckedFile;
 use redb::{Database, Durability, ReadableDatabase};
-use seal::seal;
+use std::borrow::Borrow;
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -42,7 +43,7 @@ use tables::{
 };
 use view::Trouble;
 pub use view::View;
-use why::{Why, guard, open_error, told};
+use why::{guard, open_error, told};
 
 pub struct State {
     db: Database,
@@ -122,7 +123,11 @@ impl State {
 
     /// Applies all changes up to the log entry at `to`, or none of them. The changes become durable with the next
     /// checkpoint.
-    pub fn apply(&self, to: Mark, changes: impl IntoIterator<Item = (Key, Option<Value>)>) -> Result<(), StorageError> {
+    pub fn apply(
+        &self,
+        to: Mark,
+        changes: impl IntoIterator<Item = (impl Borrow<Key>, impl Borrow<Option<Value>>)>,
+    ) -> Result<(), StorageError> {
         const WHAT: &str = "change the state";
         let before = self.applied();
         if to.index <= before.index {
@@ -135,23 +140,7 @@ impl State {
             {
                 let mut about = txn.open_table(ABOUT).map_err(told)?;
                 let mut bytes = read_bytes(&about)?;
-                let mut table = txn.open_table(STATE).map_err(told)?;
-                for (key, value) in changes {
-                    let key = encode_key(&key);
-                    let (new, old) = match value {
-                        Some(value) => {
-                            let value = encode_value(&value).map_err(|error| Why::Io(std::io::Error::other(error)))?;
-                            let sealed = seal(&key, &value);
-                            let old = table.insert(key.as_slice(), sealed.as_slice()).map_err(told)?;
-                            (key.len() + sealed.len(), old.map(|old| key.len() + old.value().len()))
-                        }
-                        None => {
-                            let old = table.remove(key.as_slice()).map_err(told)?;
-                            (0, old.map(|old| key.len() + old.value().len()))
-                        }
-                    };
-                    bytes = (bytes + new as u64).saturating_sub(old.unwrap_or(0) as u64);
-                }
+                changes::write(&mut txn.open_table(STATE).map_err(told)?, changes, &mut bytes)?;
                 put_applied(&mut about, to)?;
                 put_bytes(&mut about, bytes)?;
             }

@@ -10,10 +10,11 @@ fn sum(key: &[u8], value: &[u8]) -> [u8; SUM] {
 }
 
 pub(super) fn seal(key: &[u8], value: &[u8]) -> Vec<u8> {
-    let mut sealed = Vec::with_capacity(value.len() + SUM);
-    sealed.extend_from_slice(value);
-    sealed.extend_from_slice(&sum(key, value));
-    sealed
+    [value, &sum(key, value)].concat()
+}
+
+pub(super) fn seal_in_place(key: &[u8], value: &mut Vec<u8>) {
+    value.extend(sum(key, value));
 }
 
 /// Returns the value without its checksum, or an error if the checksum is wrong.

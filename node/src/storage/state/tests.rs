@@ -1,9 +1,11 @@
-use super::seal::unseal;
+use super::seal::{seal, unseal};
 use super::snapshot::{Import, Part};
 use super::tables::{BYTES_KEY, FORMAT, FORMAT_KEY, put_about};
 use super::why::undecoded;
 use super::*;
-use baton_core::meta::{Content, Entry, Extent, Memory, SliceInfo, decode_key, decode_value, format};
+use baton_core::meta::{
+    Content, Entry, Extent, Memory, SliceInfo, decode_key, decode_value, encode_key, encode_value, format,
+};
 use baton_core::types::{Cookie, Ino, Kind, Name, NodeId, Owner, SessionId, SliceId, Stamp, XattrName};
 use baton_proto::SPEAKS;
 use proptest::prelude::*;
@@ -64,6 +66,7 @@ fn any_value() -> impl Strategy<Value = Value> {
         (0..9u64).prop_map(|n| Value::Listing(name(n))),
         (0..300usize).prop_map(|n| Value::Xattr(vec![n as u8; n].into())),
         (0..9u64).prop_map(|n| Value::Extent(Extent { start: n, content: Content::Zero })),
+        (0..20_000usize).prop_map(|n| Value::Xattr(vec![n as u8; n].into())),
         (0..9u32).prop_map(|n| Value::Slice(SliceInfo {
             len: n,
             nodes: vec![NodeId(1)],
@@ -83,10 +86,20 @@ enum Step {
     WriteAnew,
 }
 
+/// Changes of neighbouring keys, nearly all of one kind. A later run may fall into a gap of this one, or across it.
+fn any_run() -> impl Strategy<Value = Vec<(Key, Option<Value>)>> {
+    let values = (any::<bool>(), proptest::collection::vec((proptest::bool::weighted(0.95), any_value()), 0..40));
+    (0..120u64, 1..4usize, values).prop_map(|(first, step, (puts, values))| {
+        let keys = (first..).step_by(step).map(|end| Key::Extent(Ino(1), end));
+        keys.zip(values.into_iter().map(|(is_usual, value)| (puts == is_usual).then_some(value))).collect()
+    })
+}
+
 fn any_step() -> impl Strategy<Value = Step> {
     let change = (any_key(), proptest::option::weighted(0.7, any_value()));
     prop_oneof![
         4 => proptest::collection::vec(change, 0..12).prop_map(Step::Apply),
+        6 => proptest::collection::vec(any_run(), 1..4).prop_map(|runs| Step::Apply(runs.concat())),
         4 => any_key().prop_map(Step::Get),
         4 => (any_key(), any_key(), 0..9usize).prop_map(|(from, to, max)| Step::Range(from, to, max)),
         1 => Just(Step::Reopen),
