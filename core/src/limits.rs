@@ -18,9 +18,12 @@ pub const XATTR_LIST_MAX: usize = 65_536;
 /// would be written three times to the log and three times to the state, which costs more than a slice's extra round
 /// trip.
 pub const INLINE_WRITE_MAX: usize = 64 * 1024;
-/// The alignment of inline data: no stored piece crosses a multiple of this number. So an append rewrites at most one
-/// piece, and an aligned write of 4 KiB exactly one.
+/// The unit of inline data. A write is joined with its inline neighbours up to the next multiples of this number, so
+/// short writes leave few extents, and a stream of appends rewrites little.
 pub const INLINE_PIECE: u64 = 4096;
+/// The longest inline extent. The state store's pages have powers of two as sizes, and this one fills 16 KiB together
+/// with its key. An extent of one piece leaves half of its page empty.
+pub const INLINE_EXTENT_MAX: u64 = 16 * 1024 - 64;
 /// The largest slice. One slice is one record in a segment file and one message on the wire.
 pub const SLICE_MAX: usize = 4 * 1024 * 1024;
 /// The number of replicas of a slice, if there are enough nodes.

@@ -6,7 +6,7 @@
 
 use super::content::Span;
 use super::{Content, Entry, Inode, Key, Run, SliceInfo, Store, Txn, Value, Volume, locks};
-use crate::limits::INLINE_PIECE;
+use crate::limits::INLINE_EXTENT_MAX;
 use crate::types::{Cookie, Ino, Kind, Name, SessionId, SliceId, Stamp};
 use bytes::Bytes;
 use std::cmp::Reverse;
@@ -76,8 +76,8 @@ pub enum Problem {
     ExtentLength { ino: Ino, end: u64 },
     #[error("file {ino}: the extent that ends at {end} overlaps the one before it")]
     Overlap { ino: Ino, end: u64 },
-    #[error("file {ino}: the inline extent that ends at {end} crosses a piece")]
-    PieceCrossed { ino: Ino, end: u64 },
+    #[error("file {ino}: the inline extent that ends at {end} is too long")]
+    InlineTooLong { ino: Ino, end: u64 },
     #[error("file {ino}: there is data up to {end}, beyond the file's length")]
     BeyondEnd { ino: Ino, end: u64 },
     #[error("slice {id} counts {counted} references, there are {found}")]
@@ -319,8 +319,7 @@ impl<'s, S: Store + ?Sized> Walk<'s, S> {
             }
             Content::Inline(bytes) => {
                 self.expect(bytes.len() as u64 == len, || Problem::ExtentLength { ino, end });
-                let one_piece = covers || span.start / INLINE_PIECE == (end - 1) / INLINE_PIECE;
-                self.expect(one_piece, || Problem::PieceCrossed { ino, end });
+                self.expect(covers || len <= INLINE_EXTENT_MAX, || Problem::InlineTooLong { ino, end });
             }
             Content::Slice { id, at } => {
                 let slice = self.slices.entry(id).or_default();

@@ -15,8 +15,8 @@
 //! * an inode's `nlink` is the number of entries that name it (a directory: 2 and one for each directory in it);
 //! * `Entry` and `Listing` record the same fact and change together;
 //! * an inode's `parent` and `place` lead to its newest name, and a directory's always do;
-//! * extents of a file do not overlap, none is empty, inline ones do not cross an `INLINE_PIECE`, and beyond the file's
-//!   length there are only allocated zeros;
+//! * extents of a file do not overlap, none is empty, inline ones have `INLINE_EXTENT_MAX` bytes at most, and beyond
+//!   the file's length there are only allocated zeros;
 //! * an inode's `allocated` is the number of bytes that its extents cover, and the volume's is the sum over all inodes;
 //! * a slice's `refs` is the number of extents that name it; a slice without references is deleted;
 //! * an inode without links is listed as an orphan, and nothing else is.

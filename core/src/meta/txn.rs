@@ -31,6 +31,8 @@ pub struct Txn<'s, S: Store + ?Sized> {
     pub delegates_locks: bool,
     /// Whether an orphan is gone from the first step that frees it, in the version in force.
     pub hides_reaped: bool,
+    /// Whether an inline extent may cross the boundary of a piece, in the version in force.
+    pub has_long_extents: bool,
 }
 
 impl<'s, S: Store + ?Sized> Txn<'s, S> {
@@ -48,6 +50,7 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
             delegations: None,
             delegates_locks: false,
             hides_reaped: true,
+            has_long_extents: true,
         }
     }
 
@@ -85,12 +88,12 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
         let changed = || self.changes.range::<Key, _>((Bound::Included(from), Bound::Excluded(to)));
         let deleted = changed().filter(|(_, value)| value.is_none()).count();
         let base = self.base.range(from, to, max.saturating_add(deleted))?;
-        self.count(1 + base.len());
+        self.count(1 + base.len() + base.iter().map(|(_, value)| value.extra_keys()).sum::<usize>());
         Ok(overlay(base, changed(), max))
     }
 
     pub fn put(&mut self, key: Key, value: Value) {
-        self.count(1);
+        self.count(1 + value.extra_keys());
         self.changes.insert(key, Some(value));
     }
 

@@ -2,6 +2,7 @@
 
 use super::locks::FileLocks;
 use super::session::Session;
+use crate::limits::INLINE_PIECE;
 use crate::types::{
     AccessList, Attr, ClusterId, Cookie, Ino, Kind, Members, Name, NodeId, Numbers, Owner, Rules, SessionId, SliceId,
     Stamp, Version, XattrName,
@@ -87,6 +88,18 @@ pub enum Value {
     Access(Arc<AccessList>),
     OlderName,
     Delegated(Arc<Numbers>),
+}
+
+impl Value {
+    /// Returns how many further keys a long value counts as, wherever keys are the measure of work or of memory.
+    pub(crate) fn extra_keys(&self) -> usize {
+        match self {
+            Value::Extent(Extent { content: Content::Inline(bytes), .. }) => {
+                bytes.len().saturating_sub(1) / INLINE_PIECE as usize
+            }
+            _ => 0,
+        }
+    }
 }
 
 /// The counters of the whole file system.

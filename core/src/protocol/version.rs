@@ -96,8 +96,11 @@ pub(crate) const RETURNS_GATES: u32 = 22;
 /// The first version in which a holder can keep copies of the objects that it returns.
 pub(crate) const HANDS_OVER: u32 = 23;
 
+/// The first version in which an inline extent may cross the boundary of a piece.
+pub(crate) const LONG_EXTENTS: u32 = 24;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = HANDS_OVER;
+pub const NEWEST: u32 = LONG_EXTENTS;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

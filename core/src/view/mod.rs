@@ -71,6 +71,9 @@ pub(crate) struct View {
     fresh: Layer,
     kept: Changes,
     storing: Changes,
+    /// The [extra keys](Value::extra_keys) of the values in `fresh` and `kept`, and of those in `storing`.
+    extra_to_store: usize,
+    extra_storing: usize,
     base: Base,
     /// The space on the disks of nodes that reported it lately, as far as this node knows.
     pub(crate) spaces: BTreeMap<NodeId, Space>,
@@ -93,6 +96,8 @@ impl View {
             fresh: Layer::new(),
             kept,
             storing,
+            extra_to_store: 0,
+            extra_storing: 0,
             base,
             spaces: BTreeMap::new(),
             access: Arc::default(),
@@ -109,6 +114,7 @@ impl View {
                 _ => None,
             }));
         }
+        self.extra_to_store += changes.values().flatten().map(Value::extra_keys).sum::<usize>();
         self.fresh.extend(changes);
     }
 
@@ -144,19 +150,20 @@ impl View {
         Some(Frozen { at, view: Arc::new(view) })
     }
 
-    /// Returns the number of changes that the state store has not got yet.
+    /// Returns the number of changes that the state store has not got yet. A long value counts as several.
     pub(crate) fn to_store(&self) -> usize {
-        self.fresh.len() + self.kept.len()
+        self.fresh.len() + self.kept.len() + self.extra_to_store
     }
 
     pub(crate) fn waiting(&self) -> usize {
-        self.to_store() + self.storing.len()
+        self.to_store() + self.storing.len() + self.extra_storing
     }
 
     /// Moves all changes that the state store lacks to those that are being stored.
     pub(crate) fn store(&mut self) {
         self.kept.add(std::mem::take(&mut self.fresh));
         self.storing = std::mem::take(&mut self.kept);
+        self.extra_storing = std::mem::take(&mut self.extra_to_store);
     }
 
     pub(crate) fn storing(&self) -> &Changes {
@@ -165,13 +172,15 @@ impl View {
 
     /// Removes the changes that the state store has stored, and returns them. Freeing them may take long.
     pub(crate) fn stored(&mut self) -> Changes {
+        self.extra_storing = 0;
         std::mem::take(&mut self.storing)
     }
 
     /// Removes all changes, and returns them, after the state store was replaced by one that includes them.
     pub(crate) fn overtaken(&mut self) -> [Changes; 2] {
         self.kept.add(std::mem::take(&mut self.fresh));
-        [std::mem::take(&mut self.kept), std::mem::take(&mut self.storing)]
+        self.extra_to_store = 0;
+        [std::mem::take(&mut self.kept), self.stored()]
     }
 
     /// Returns the layers above the state store, the uppermost first.
@@ -211,7 +220,7 @@ impl Store for View {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::Memory;
+    use crate::meta::{Content, Extent, Memory};
     use proptest::prelude::*;
     use std::sync::atomic::Ordering;
 
@@ -246,6 +255,18 @@ mod tests {
             assert_eq!(store.range(&from, &to, max), expected.range(&from, &to, max));
         }
         (0..12).for_each(|number| assert_eq!(store.get(&key(number)), expected.get(&key(number))));
+    }
+
+    #[test]
+    fn a_long_extent_counts_as_several_changes_until_it_is_stored() {
+        let mut view = empty();
+        let extent = Extent { start: 0, content: Content::Inline(vec![1; 3 * 4096].into()) };
+        view.absorb(Layer::from([(Key::Extent(Ino(2), 3 * 4096), Some(Value::Extent(extent)))]));
+        assert_eq!((view.to_store(), view.waiting()), (3, 3));
+        view.store();
+        assert_eq!((view.to_store(), view.waiting()), (0, 3));
+        view.stored();
+        assert_eq!(view.waiting(), 0);
     }
 
     proptest! {

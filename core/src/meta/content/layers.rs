@@ -2,7 +2,7 @@
 
 use super::slices::{self, SliceRef};
 use super::span::{FAR, Span};
-use crate::limits::{COVERS_MAX, INLINE_PIECE};
+use crate::limits::{COVERS_MAX, INLINE_EXTENT_MAX, INLINE_PIECE};
 use crate::meta::txn::damaged;
 use crate::meta::{Content, Extent, Inode, Key, Run, Store, Txn, Value};
 use crate::types::Ino;
@@ -50,6 +50,19 @@ pub(super) fn layer<S: Store + ?Sized>(
     Ok(spans)
 }
 
+/// Returns a file's extents as [`layer`] does. Most writes go to an empty file, which needs no search.
+fn extents<S: Store + ?Sized>(
+    txn: &Txn<'_, S>,
+    (ino, inode): (Ino, &Inode),
+    range: (u64, u64),
+    max: usize,
+) -> Run<Vec<Span>> {
+    if inode.allocated == 0 {
+        return Ok(Vec::new());
+    }
+    layer(txn, Layer::Extents, ino, range, max)
+}
+
 pub(super) fn covers<S: Store + ?Sized>(
     txn: &Txn<'_, S>,
     ino: Ino,
@@ -72,7 +85,7 @@ pub(crate) fn spans<S: Store + ?Sized>(
     max: usize,
 ) -> Run<Vec<Span>> {
     if inode.covers == 0 {
-        return layer(txn, Layer::Extents, ino, (from, to), max);
+        return extents(txn, (ino, inode), (from, to), max);
     }
     let mut spans = Vec::new();
     // The end of the last cover.
@@ -103,7 +116,7 @@ pub(super) fn make_way<S: Store + ?Sized>(
     from: u64,
     to: u64,
 ) -> Run<Layer> {
-    let found = layer(txn, Layer::Extents, ino, (from, to), txn.extents_at_once + 1)?;
+    let found = extents(txn, (ino, inode), (from, to), txn.extents_at_once + 1)?;
     let are_few = found.len() <= txn.extents_at_once;
     for span in found.into_iter().filter(|_| are_few) {
         take(txn, Layer::Extents, ino, inode, span, (from, to))?;
@@ -156,7 +169,7 @@ pub(super) fn lay<S: Store + ?Sized>(
     Ok(())
 }
 
-/// Stores inline bytes in an empty range. Inline extents never cross a piece.
+/// Stores inline bytes in an empty range.
 pub(super) fn lay_bytes<S: Store + ?Sized>(
     txn: &mut Txn<'_, S>,
     layer: Layer,
@@ -167,6 +180,7 @@ pub(super) fn lay_bytes<S: Store + ?Sized>(
 ) -> Run<()> {
     while !bytes.is_empty() {
         let room = match layer {
+            Layer::Extents if txn.has_long_extents => INLINE_EXTENT_MAX as usize,
             Layer::Extents => (INLINE_PIECE - start % INLINE_PIECE) as usize,
             Layer::Covers => bytes.len(),
         };

@@ -1,5 +1,6 @@
 use super::*;
 use crate::limits::COVERS_MAX;
+use crate::limits::INLINE_EXTENT_MAX;
 use crate::meta::ops::{Write, WriteAt, WriteData};
 use crate::meta::testing::{World, slice};
 use crate::meta::{Answer, Inode, Key, Memory, Run, Txn};
@@ -55,17 +56,39 @@ impl File {
 }
 
 #[test]
-fn inline_bytes_grow_within_their_piece_and_never_across() {
+fn short_writes_are_joined_within_their_piece() {
     let mut file = File::new();
     file.inline(10, b"abc");
     file.inline(13, b"def");
     assert_eq!(file.ends(), [(10, 16)]);
     file.inline(4000, &[1; 200]);
-    assert_eq!(file.ends(), [(10, 16), (4000, 4096), (4096, 4200)]);
+    assert_eq!(file.ends(), [(10, 16), (4000, 4200)]);
     file.inline(16, &[2; 3984]);
     assert_eq!(file.ends(), [(10, 4096), (4096, 4200)]);
     file.inline(12, b"Z");
     assert_eq!(file.ends(), [(10, 4096), (4096, 4200)]);
+}
+
+#[test]
+fn a_long_write_takes_few_extents_and_a_later_write_cuts_out_its_piece() {
+    const LONG: u64 = INLINE_EXTENT_MAX;
+    let mut file = File::new();
+    file.inline(0, &[1; 40_000]);
+    assert_eq!(file.ends(), [(0, LONG), (LONG, 2 * LONG), (2 * LONG, 40_000)]);
+    for at in 5_000..5_100 {
+        file.inline(at, b"x");
+    }
+    assert_eq!(file.ends()[..3], [(0, 4096), (4096, 8192), (8192, LONG)]);
+}
+
+#[test]
+fn no_extent_crosses_a_piece_while_older_nodes_may_apply_the_log() {
+    let mut file = File::new();
+    file.change(|txn, ino, inode| {
+        txn.has_long_extents = false;
+        write_inline(txn, ino, inode, 4000, &Bytes::from(vec![1; 5_000]))
+    });
+    assert_eq!(file.ends(), [(4000, 4096), (4096, 8192), (8192, 9000)]);
 }
 
 #[test]

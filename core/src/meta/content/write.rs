@@ -9,8 +9,8 @@ use crate::meta::{Content, Inode, Run, Store, Txn};
 use crate::types::Ino;
 use bytes::{Bytes, BytesMut};
 
-/// Writes inline bytes, and joins them with adjacent inline bytes of the same piece. So an append rewrites only the
-/// last piece.
+/// Writes inline bytes, and joins them with adjacent inline bytes of the same piece. So a stream of appends rewrites
+/// only the last piece.
 pub(crate) fn write_inline<S: Store + ?Sized>(
     txn: &mut Txn<'_, S>,
     ino: Ino,
@@ -73,7 +73,7 @@ pub(crate) fn write_spans<S: Store + ?Sized>(
     spans: Vec<Span>,
 ) -> Run<()> {
     cut(txn, ino, inode, from, to)?;
-    // Adjacent bytes are joined first, because the target has other piece boundaries than the source.
+    // Adjacent bytes are joined first, so that the target gets as few extents as possible.
     let mut bytes = BytesMut::new();
     let mut spans = spans.into_iter().peekable();
     while let Some(span) = spans.next() {

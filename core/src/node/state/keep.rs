@@ -5,7 +5,7 @@ use crate::meta::locks::WaitingLock;
 use crate::meta::{Answer, Content, Key, Op, Step, Stop, Store, Txn, Value, index_older_names};
 use crate::node::io::Output;
 use crate::node::load::Load;
-use crate::protocol::HIDES_REAPED;
+use crate::protocol::{HIDES_REAPED, LONG_EXTENTS};
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, SessionId, SliceId, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +24,7 @@ impl State {
         (txn.session, txn.extents_at_once) = (session, self.extents_at_once);
         (txn.delegations, txn.delegates_locks) = (Some(&view.delegations), self.delegates_locks());
         txn.hides_reaped = self.in_force >= Some(HIDES_REAPED);
+        txn.has_long_extents = self.in_force >= Some(LONG_EXTENTS);
         let mut outcome = match session.map_or(Ok(None), |session| self.in_the_way(&view, session, op)) {
             Ok(Some(ino)) => return Reply::Done(Answer::Delegated(ino)),
             Ok(None) => op.run(&mut txn, cred),
