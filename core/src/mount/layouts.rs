@@ -25,6 +25,8 @@ use std::ops::Range;
 pub(super) const WINDOW: u64 = 1 << 20;
 /// The part of a file whose layouts each write goes through.
 const CARRIED_MAX: u64 = 64 * WINDOW;
+/// The most appends that are kept as pieces of their own, without a copy of their bytes. The next one joins them.
+const APPENDS_MAX: usize = 16;
 
 /// A file, and the offset of a window.
 pub(super) type Window = (Ino, u64);
@@ -57,7 +59,7 @@ impl Layouts {
     /// layouts that the write does not touch.
     pub(super) fn written(
         &mut self,
-        (ino, offset, data): (Ino, u64, &[u8]),
+        (ino, offset, data): (Ino, u64, &Bytes),
         [before, after]: [&Inode; 2],
         room: usize,
     ) {
@@ -67,14 +69,21 @@ impl Layouts {
             return self.carry_over(ino, offset..offset + data.len() as u64, [before, after]);
         }
         let known = self.remove((ino, 0)).filter(|layout| is_of(layout, before));
-        let mut bytes = known.map(first_bytes).unwrap_or_default();
-        if bytes.len() as u64 == before.size || before.allocated == 0 {
+        let is_whole = known.as_ref().map_or(0, inline_bytes) == before.size;
+        if !is_whole && before.allocated > 0 {
+            return;
+        }
+        let mut pieces = known.filter(|_| is_whole).map(|layout| layout.pieces).unwrap_or_default();
+        if is_whole && offset == before.size && pieces.len() < APPENDS_MAX {
+            pieces.push(inline(data.clone()));
+        } else {
+            let mut bytes = first_bytes(pieces);
             bytes.reserve_exact(after.size as usize - bytes.len());
             bytes.resize(after.size as usize, 0);
             bytes[offset as usize..][..data.len()].copy_from_slice(data);
-            let pieces = vec![Piece { len: after.size, source: PieceSource::Inline(bytes.into_boxed_slice().into()) }];
-            self.insert((ino, 0), Layout { size: after.size, content: after.content, pieces }, room);
+            pieces = vec![inline(bytes.into_boxed_slice().into())];
         }
+        self.insert((ino, 0), Layout { size: after.size, content: after.content, pieces }, room);
     }
 
     fn carry_over(&mut self, ino: Ino, written: Range<u64>, [before, after]: [&Inode; 2]) {
@@ -143,10 +152,14 @@ fn weight(layout: &Layout) -> usize {
     2 * (size_of::<(Window, Layout)>() + size_of_val(&layout.pieces[..])) + inline_bytes(layout) as usize
 }
 
-/// Returns the bytes before a layout's first hole or slice. A single piece is not copied.
-fn first_bytes(layout: Layout) -> Vec<u8> {
-    let inline = |piece: Piece| if let PieceSource::Inline(bytes) = piece.source { Some(bytes) } else { None };
-    let mut pieces = layout.pieces.into_iter().map_while(inline);
+fn inline(bytes: Bytes) -> Piece {
+    Piece { len: bytes.len() as u64, source: PieceSource::Inline(bytes) }
+}
+
+/// Returns the bytes before the first hole or slice. A single piece is not copied.
+fn first_bytes(pieces: Vec<Piece>) -> Vec<u8> {
+    let bytes_of = |piece: Piece| if let PieceSource::Inline(bytes) = piece.source { Some(bytes) } else { None };
+    let mut pieces = pieces.into_iter().map_while(bytes_of);
     let mut bytes = Vec::from(pieces.next().unwrap_or_default());
     pieces.for_each(|next| bytes.extend_from_slice(&next));
     bytes
@@ -190,7 +203,7 @@ mod tests {
         fn write(&mut self, offset: u64, data: &[u8]) {
             let before = self.inode();
             self.0.write(FILE, offset, data);
-            self.1.written((FILE, offset, data), [&before, &self.inode()], usize::MAX);
+            self.1.written((FILE, offset, &Bytes::copy_from_slice(data)), [&before, &self.inode()], usize::MAX);
         }
 
         fn in_state(&self, offset: u64) -> Layout {
@@ -206,6 +219,10 @@ mod tests {
         fn known(&self, offset: u64) -> Option<Layout> {
             self.1.answer(&ReadLayout { ino: FILE, offset, len: WINDOW as u32 }, &self.inode())
         }
+
+        fn known_bytes(&self) -> Option<Vec<u8>> {
+            self.known(0).map(|layout| first_bytes(layout.pieces))
+        }
     }
 
     proptest! {
@@ -214,12 +231,22 @@ mod tests {
             let mut both = Both::new();
             for (number, (offset, len, fetches)) in writes.into_iter().enumerate() {
                 both.write(offset.min(both.inode().size), &vec![number as u8; len]);
-                prop_assert_eq!(both.known(0).map(first_bytes), Some(first_bytes(both.in_state(0))));
+                prop_assert_eq!(both.known_bytes(), Some(first_bytes(both.in_state(0).pieces)));
                 if fetches {
                     both.fetch(0);
                 }
             }
             prop_assert_eq!(both.1.newer_bytes, weight(&both.1.newer[&(FILE, 0)]));
+        }
+    }
+
+    #[test]
+    fn many_appends_leave_few_pieces() {
+        let mut both = Both::new();
+        for number in 0..100 {
+            both.write(number.into(), &[number]);
+            assert_eq!(both.known_bytes(), Some(Vec::from_iter(0..=number)));
+            assert!(both.known(0).unwrap().pieces.len() <= APPENDS_MAX);
         }
     }
 
@@ -232,7 +259,7 @@ mod tests {
             both.write(offset as u64, &[7]);
             bytes[offset] = 7;
         }
-        assert!(both.known(0).map(first_bytes) == Some(bytes));
+        assert!(both.known_bytes() == Some(bytes));
         both.write(WINDOW - 1, b"ab");
         assert_eq!(both.known(0), None);
     }
