@@ -1,5 +1,6 @@
 use crate::limits::NAME_MAX;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use std::cmp::Ordering;
 use std::{fmt, sync::Arc};
 
 /// The reason why some bytes are not a valid name.
@@ -22,8 +23,20 @@ pub enum BadName {
 }
 
 /// The name of a directory entry: 1 to 255 bytes, any but `/` and NUL, not `.` or `..`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Name(Arc<[u8]>);
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Name(Stored);
+
+/// The longest name that needs no memory of its own.
+const SHORT_MAX: usize = 22;
+
+/// Most names are short, and most of them are keys of large maps. A search that follows a pointer for each comparison
+/// spends its time on cache misses.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Stored {
+    /// The bytes with zeros after them, and their number.
+    Short([u8; SHORT_MAX], u8),
+    Long(Arc<[u8]>),
+}
 
 impl Name {
     pub fn new(bytes: &[u8]) -> Result<Name, BadName> {
@@ -32,22 +45,63 @@ impl Name {
             b"." | b".." => Err(BadName::Dots),
             _ if bytes.len() > NAME_MAX => Err(BadName::TooLong),
             _ if bytes.iter().any(|b| matches!(b, b'/' | 0)) => Err(BadName::Forbidden),
-            _ => Ok(Name(bytes.into())),
+            _ => Ok(Name::of(bytes)),
         }
+    }
+
+    fn of(bytes: &[u8]) -> Name {
+        let mut short = [0; SHORT_MAX];
+        let Some(room) = short.get_mut(..bytes.len()) else { return Name(Stored::Long(bytes.into())) };
+        room.copy_from_slice(bytes);
+        Name(Stored::Short(short, bytes.len() as u8))
     }
 
     /// Returns the empty name, which no entry has.
     pub(super) fn empty() -> Name {
-        Name(Arc::default())
+        Name::of(&[])
     }
 
     /// Returns the first name in the order of names.
     pub fn first() -> Name {
-        Name([1].into())
+        Name::of(&[1])
     }
 
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        match &self.0 {
+            Stored::Short(bytes, len) => &bytes[..usize::from(*len)],
+            Stored::Long(bytes) => bytes,
+        }
+    }
+
+    /// Returns the memory that the name takes outside itself, with the counters and the allocator's header.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match &self.0 {
+            Stored::Short(..) => 0,
+            Stored::Long(bytes) => 32 + bytes.len(),
+        }
+    }
+
+    /// Returns the first bytes as one number. No name has a zero byte, so the numbers are in the order of the names.
+    fn start(&self) -> u128 {
+        let bytes = match &self.0 {
+            Stored::Short(bytes, _) => &bytes[..],
+            Stored::Long(bytes) => bytes,
+        };
+        bytes.first_chunk().map_or(0, |start| u128::from_be_bytes(*start))
+    }
+}
+
+/// Names are in the order of their bytes, as on the disk.
+impl Ord for Name {
+    #[inline]
+    fn cmp(&self, other: &Name) -> Ordering {
+        self.start().cmp(&other.start()).then_with(|| self.as_bytes().cmp(other.as_bytes()))
+    }
+}
+
+impl PartialOrd for Name {
+    fn partial_cmp(&self, other: &Name) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -81,7 +135,7 @@ macro_rules! like_bytes {
     ($name:ident) => {
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.serialize_bytes(&self.0)
+                serializer.serialize_bytes(self.as_bytes())
             }
         }
         impl<'de> Deserialize<'de> for $name {
@@ -91,12 +145,12 @@ macro_rules! like_bytes {
         }
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(f, "{:?}", String::from_utf8_lossy(&self.0))
+                write!(f, "{:?}", String::from_utf8_lossy(self.as_bytes()))
             }
         }
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&String::from_utf8_lossy(&self.0))
+                f.write_str(&String::from_utf8_lossy(self.as_bytes()))
             }
         }
     };
@@ -107,6 +161,20 @@ like_bytes!(XattrName);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn short_and_long_names_are_in_the_order_of_their_bytes(
+            shared in 0..30usize,
+            ends in prop::array::uniform2(prop::collection::vec(prop::sample::select(&[1, b'a', 0xff][..]), 1..10)),
+        ) {
+            let [one, other] = ends.map(|end| [vec![b'a'; shared], end].concat());
+            let (name, other_name) = (Name::new(&one).unwrap(), Name::new(&other).unwrap());
+            prop_assert_eq!(name.as_bytes(), &one);
+            prop_assert_eq!((name.cmp(&other_name), name == other_name), (one.cmp(&other), one == other));
+        }
+    }
 
     #[test]
     fn a_name_is_1_to_255_bytes_without_slash_or_zero() {

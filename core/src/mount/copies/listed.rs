@@ -9,7 +9,6 @@
 //! * the kernel knows such a file only by its listed name, so the name and the rights have the same times.
 
 use super::held::{Held, Times};
-use super::page::NAME_BYTES;
 use crate::meta::{Entry, Inode, Key, Record, Value};
 use crate::types::{Ino, Name, Object};
 use std::collections::{BTreeMap, btree_map};
@@ -38,7 +37,7 @@ impl File {
     /// Returns the memory for the file. The nodes of a B-tree that grows at one end are half full.
     fn weight(&self) -> usize {
         let in_maps = 2 * (size_of::<(Ino, Box<File>)>() + size_of::<(Place, Entry)>());
-        size_of::<File>() + in_maps + NAME_BYTES + self.place.1.as_bytes().len() + self.inode.target.len()
+        size_of::<File>() + in_maps + self.place.1.heap_bytes() + self.inode.target.len()
     }
 
     fn is_at(&self, name: &Object) -> bool {

@@ -4,9 +4,6 @@ use crate::meta::{Key, Record, Value};
 use crate::types::{Cookie, Ino, Name};
 use std::cmp::Reverse;
 
-/// The memory for a name, besides its bytes.
-pub(super) const NAME_BYTES: usize = 32;
-
 pub(super) struct Page {
     dir: Ino,
     /// The place from which the directory was read, and the names from there on.
@@ -32,7 +29,7 @@ impl Page {
         let name =
             |pair| if let (Key::Listing(_, place), Value::Listing(name)) = pair { Some((place, name)) } else { None };
         let names: Box<[_]> = found.into_iter().map(name).collect::<Option<_>>()?;
-        let texts: usize = names.iter().map(|(_, name)| NAME_BYTES + name.as_bytes().len()).sum();
+        let texts: usize = names.iter().map(|(_, name)| name.heap_bytes()).sum();
         Some(Page { dir, from, is_last, bytes: size_of::<Page>() + size_of_val(&*names) + texts, names })
     }
 
