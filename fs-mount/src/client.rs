@@ -286,35 +286,40 @@ impl Client {
         if let Input::Node(message) = &input {
             self.counting.received(message.name());
         }
-        let mut inputs = VecDeque::from([input]);
-        while let Some(input) = inputs.pop_front() {
-            let mut outputs = Vec::new();
-            {
-                let mut machine = self.lock();
-                let was_ready = machine.is_ready();
-                for output in machine.step(self.now(), input) {
-                    match output {
-                        Output::Tell(ToNode::Ask { keep: false, .. }) => outputs.push(output),
-                        Output::Tell(message) => self.tell(message),
-                        Output::ForgetAtOnce(ino) => self.forget_at_once(ino),
-                        Output::Fenced { ref unsaved, .. } => {
-                            self.has_lost.fetch_or(!unsaved.is_empty(), Ordering::SeqCst);
-                            outputs.push(output);
-                        }
-                        output => outputs.push(output),
-                    }
-                }
-                if machine.needs_tick_soon() {
-                    self.hurry();
-                }
-                if machine.is_ready() && !was_ready {
-                    self.now_ready();
-                }
-            }
-            for output in outputs {
+        let (mut next, mut inputs) = (Some(input), VecDeque::new());
+        while let Some(input) = next {
+            for output in self.step(input) {
                 self.carry_out(output, &mut inputs);
             }
+            next = inputs.pop_front();
         }
+    }
+
+    /// Steps the machine, and carries out the outputs whose order matters. Returns the others.
+    fn step(&self, input: Input) -> Vec<Output> {
+        let mut machine = self.lock();
+        let was_ready = machine.is_ready();
+        let later = machine.step(self.now(), input).into_iter().filter_map(|output| {
+            match output {
+                Output::Tell(ToNode::Ask { keep: false, .. }) => return Some(output),
+                Output::Tell(message) => self.tell(message),
+                Output::ForgetAtOnce(ino) => self.forget_at_once(ino),
+                Output::Fenced { ref unsaved, .. } => {
+                    self.has_lost.fetch_or(!unsaved.is_empty(), Ordering::SeqCst);
+                    return Some(output);
+                }
+                output => return Some(output),
+            }
+            None
+        });
+        let later = later.collect();
+        if machine.needs_tick_soon() {
+            self.hurry();
+        }
+        if machine.is_ready() && !was_ready {
+            self.now_ready();
+        }
+        later
     }
 
     fn tell(&self, message: ToNode) {

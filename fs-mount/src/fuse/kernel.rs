@@ -195,7 +195,7 @@ fn pages_notice(ino: INodeNo, (from, to): Part) -> Vec<u8> {
 /// FUSE_NOTIFY_INVAL_INODE, as in the kernel's `fuse.h`.
 fn inode_notice(ino: INodeNo, offset: i64, len: i64) -> Vec<u8> {
     const INVAL_INODE: u32 = 2;
-    notice(INVAL_INODE, &[ino.0.to_ne_bytes(), offset.to_ne_bytes(), len.to_ne_bytes()].concat())
+    notice(INVAL_INODE, [ino.0.to_ne_bytes(), offset.to_ne_bytes(), len.to_ne_bytes()].as_flattened())
 }
 
 /// FUSE_NOTIFY_INVAL_ENTRY.
@@ -213,9 +213,6 @@ fn entry_notice(dir: INodeNo, name: &Name, flags: u32) -> Vec<u8> {
 /// Returns a notice: a header that belongs to no request, with the notice's kind in the error field, and then the body.
 fn notice(kind: u32, body: &[u8]) -> Vec<u8> {
     const HEADER: usize = 16;
-    let mut notice = ((HEADER + body.len()) as u32).to_ne_bytes().to_vec();
-    notice.extend(kind.to_ne_bytes());
-    notice.extend(0u64.to_ne_bytes());
-    notice.extend(body);
-    notice
+    let len = (HEADER + body.len()) as u32;
+    [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), &0u64.to_ne_bytes(), body].concat()
 }
