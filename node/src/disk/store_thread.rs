@@ -22,7 +22,7 @@ const CHECKPOINT_AFTER: Duration = Duration::from_secs(5);
 /// the file is unused and a new copy of it saves at least `WORTH_GETTING` bytes, the file is rewritten.
 const ROOM_SHORT: u64 = 4 * DISK_RESERVE;
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(10);
-const WORTH_GETTING: u64 = 64 << 20;
+const WORTH_GETTING: u64 = 16 << 20;
 
 pub(super) enum StoreJob {
     Apply {
