@@ -156,7 +156,9 @@ mod tests {
         let mut world = World::new();
         let (short, long, holes) = (world.file("short"), world.file("long"), world.file("holes"));
         world.write(short, 0, &[1; 9_999]);
-        world.write(long, 0, &[2; 50_000]);
+        for (offset, piece) in (0..).step_by(4096).zip([2; 50_000].chunks(4096)) {
+            world.write(long, offset, piece);
+        }
         world.write(holes, 0, &[3; 8_192]);
         world.write(holes, 12_288, &[3; 12_000]);
         let most = (SIZES.most / 4096 * 4096) as usize;
@@ -175,6 +177,14 @@ mod tests {
             runs(&world, position(20_000), position(u64::MAX)),
             [(long, 16_384, most), (long, 32_768, 50_000 - 32_768)]
         );
+    }
+
+    #[test]
+    fn a_run_ends_between_long_extents() {
+        let mut world = World::new();
+        let file = world.file("file");
+        world.write(file, 0, &[2; 50_000]);
+        assert_eq!(all(&world), [(file, 0, 16_320), (file, 16_320, 16_320), (file, 32_640, 17_360)]);
     }
 
     #[test]

@@ -87,7 +87,7 @@ fn a_directory_larger_than_the_cache_comes_in_bulk() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "many");
     place.sh("mkdir many; cd many; seq 20000 | xargs touch; baton put . $T");
-    let (leader, options) = (cluster.address(cluster.leader()), ["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
+    let (leader, options) = (cluster.address(cluster.leader()), ["-o", "cache=14M", "--metrics", "127.0.0.1:0"]);
     let mount = eventually_ok(TRIES_FOR, || {
         let mount = Mount::start_with(&format!("{leader}:/many"), &options);
         assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "20000\n");
