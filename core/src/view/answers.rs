@@ -1,5 +1,6 @@
 //! Answers questions from the view, and names the facts that an answer rests on.
 
+use super::scan::Scan;
 use super::{View, listed};
 use crate::meta::{Answer, Fact, Fault, Key, Query, Recording, Run, Step, Stop, Store, Txn, Value};
 use crate::replicas::room_for_all;
@@ -13,11 +14,12 @@ pub(crate) struct Asking<'v> {
     view: &'v View,
     session: Option<SessionId>,
     foreign: RefCell<Vec<Ino>>,
+    scan: RefCell<Scan>,
 }
 
 impl<'v> Asking<'v> {
     pub(crate) fn new(view: &'v View, session: Option<SessionId>) -> Asking<'v> {
-        Asking { view, session, foreign: RefCell::default() }
+        Asking { view, session, foreign: RefCell::default(), scan: RefCell::default() }
     }
 
     /// Returns the answer, or the objects that must be returned first. `keys` counts the keys that were read.
@@ -59,7 +61,10 @@ impl<'v> Asking<'v> {
 /// Only inodes are watched, because every question reads an object's inode before anything else of it.
 impl Store for Asking<'_> {
     fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
-        let mut value = self.view.get(key)?;
+        let mut value = self.scan.borrow_mut().take(key);
+        if value.is_none() {
+            value = self.view.get(key)?;
+        }
         if let (Key::Inode(ino), Some(Value::Inode(inode))) = (key, &mut value) {
             match self.view.delegations.holder(*ino) {
                 None => {}
@@ -71,7 +76,11 @@ impl Store for Asking<'_> {
     }
 
     fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
-        self.view.range(from, to, max)
+        let found = self.view.range(from, to, max)?;
+        if matches!(from, Key::Listing(..)) {
+            self.scan.replace(Scan::of(&found, self.view)?);
+        }
+        Ok(found)
     }
 }
 
@@ -105,5 +114,30 @@ fn reply_of(outcome: Run<Answer>, view: &View) -> Reply {
         Err(Stop::NeedGroups) => Reply::NeedGroups,
         // The state store could not be read. The store itself has reported the error, and stops the node.
         Err(Stop::Fault(_)) => Reply::Failed(Errno::EIO),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::ops::ReadDir;
+    use crate::meta::testing::World;
+    use crate::types::Cookie;
+    use crate::view::testing::Watched;
+    use std::sync::Arc;
+    use std::sync::atomic::Ordering;
+
+    #[test]
+    fn a_listing_of_neighbours_takes_few_searches_and_has_the_same_facts() {
+        let mut world = World::new();
+        (0..1_000).for_each(|number| _ = world.file(&format!("f{number}")));
+        let query = Query::from(ReadDir { ino: Ino::ROOT, after: Cookie(0), max: 1_000, attrs: true });
+        let plain = Recording::new(&world.store);
+        let answer = query.run(&mut Txn::new(&plain, Stamp::default()), &Cred::ROOT).unwrap();
+
+        let base = Arc::new(Watched { state: world.store.clone(), ..Watched::default() });
+        let scanned = Asking::new(&View::new(base.clone()), None).with_facts(&Cred::ROOT, &query, &mut 0);
+        assert_eq!(scanned, Ok((Reply::Done(answer), plain.facts(&query))));
+        assert!(base.reads.load(Ordering::Relaxed) < 50, "{:?} searches", base.reads);
     }
 }

@@ -16,6 +16,7 @@ mod answers;
 mod base;
 mod layers;
 mod locks;
+mod scan;
 mod shared;
 #[cfg(test)]
 mod testing;

@@ -10,7 +10,8 @@ pub(super) struct Watched {
     pub(super) state: Memory,
     /// The most locks that one search has found.
     pub(super) most: AtomicUsize,
-    /// The reads of sessions' records.
+    /// The reads of single keys, and those of sessions' records among them.
+    pub(super) reads: AtomicUsize,
     pub(super) sessions: AtomicUsize,
     /// The keys that all searches have passed.
     pub(super) passed: AtomicUsize,
@@ -18,6 +19,7 @@ pub(super) struct Watched {
 
 impl Store for Watched {
     fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
+        self.reads.fetch_add(1, Ordering::Relaxed);
         self.sessions.fetch_add(usize::from(matches!(key, Key::Session(_))), Ordering::Relaxed);
         self.state.get(key)
     }
