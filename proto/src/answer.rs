@@ -12,12 +12,26 @@ use baton_core::meta::ops::PlaceFiles;
 use baton_core::meta::{Answer, DirEntry, Layout, Piece, PieceSource, StatFs};
 use baton_core::session::Reply;
 use baton_core::types::{Cookie, Rules};
+use bytes::Bytes;
 
 messages! {
     DirEntry = v1::DirEntry { cookie, name, ino, kind, attr } if entry_has_its_place;
     Layout = v1::Layout { size, content, pieces } if layout_fits;
     Piece = v1::Piece { len, source } if piece_is_whole;
     StatFs = v1::StatFs { inodes, allocated, total, free };
+}
+
+/// Converts a listing's entries. Their names share one buffer, because each would take two allocations otherwise.
+fn wire_entries(entries: Vec<DirEntry>) -> Vec<v1::DirEntry> {
+    let mut names = Bytes::from(Vec::from_iter(entries.iter().map(|entry| entry.name.as_bytes())).concat());
+    let convert = |DirEntry { cookie, name, ino, kind, attr }| v1::DirEntry {
+        cookie: cookie.into_wire(),
+        name: names.split_to(name.as_bytes().len()),
+        ino: ino.into_wire(),
+        kind: kind.into_wire(),
+        attr: attr.into_wire(),
+    };
+    entries.into_iter().map(convert).collect()
 }
 
 fn entry_has_its_place(entry: &DirEntry) -> Result<(), BadMessage> {
@@ -85,7 +99,7 @@ impl From<Answer> for v1::Answer {
             Answer::Done => Is::Done(v1::Unit {}),
             Answer::Attr(attr) => Is::Attr(attr.into()),
             Answer::Target(target) => Is::Target(target),
-            Answer::Listing { entries, end } => Is::Listing(v1::Listing { entries: entries.into_wire(), end }),
+            Answer::Listing { entries, end } => Is::Listing(v1::Listing { entries: wire_entries(entries), end }),
             Answer::Layout(layout) => Is::Layout(layout.into()),
             Answer::Written { offset, attr } => Is::Written(v1::Written { offset, attr: attr.into_wire() }),
             Answer::Copied(bytes) => Is::Copied(bytes),
