@@ -24,6 +24,11 @@ impl Changes {
         self.0.iter().map(|layer| layer.len()).sum()
     }
 
+    /// Returns the number of changes, with a long value counted as several.
+    pub fn weight(&self) -> usize {
+        self.iter().map(|(_, value)| 1 + value.as_ref().map_or(0, Value::extra_keys)).sum()
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

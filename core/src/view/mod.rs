@@ -265,7 +265,7 @@ mod tests {
         view.absorb(Layer::from([(Key::Extent(Ino(2), 3 * 4096), Some(Value::Extent(extent)))]));
         assert_eq!((view.to_store(), view.waiting()), (3, 3));
         view.store();
-        assert_eq!((view.to_store(), view.waiting()), (0, 3));
+        assert_eq!((view.to_store(), view.waiting(), view.storing().weight()), (0, 3, 3));
         view.stored();
         assert_eq!(view.waiting(), 0);
     }

@@ -99,7 +99,7 @@ impl StoreThread {
                 if to.index > state.applied().index {
                     self.room.wait();
                     state.apply(to, changes.iter())?;
-                    self.dirty += changes.len() + 1;
+                    self.dirty += changes.weight() + 1;
                     self.since.get_or_insert_with(Instant::now);
                 }
                 self.tell(Event::Input(Input::Stored(to.index)));

@@ -63,8 +63,8 @@ impl Reaping {
         while keys < most
             && let Some(((ino, waste), is_large)) = self.next()
         {
-            let extents = if is_large { here.state.extents_at_once() } else { extents_of(ino, here) };
-            keys += KEYS_OF_OBJECT + KEYS_OF_EXTENT * extents;
+            keys += KEYS_OF_OBJECT;
+            keys += if is_large { KEYS_OF_EXTENT * here.state.extents_at_once() } else { keys_of_extents(ino, here) };
             if !is_large {
                 self.due.remove(&(ino, waste));
             }
@@ -114,8 +114,9 @@ impl Reaping {
     }
 }
 
-/// Returns the number of a file's extents, counted up to the most that one command frees.
-fn extents_of(ino: Ino, here: &Here) -> usize {
+/// Returns the keys that it takes to free a file's extents, as far as one command frees them.
+fn keys_of_extents(ino: Ino, here: &Here) -> usize {
     let (from, to) = (Key::Extent(ino, 0), Key::Extent(Ino(ino.0 + 1), 0));
-    here.state.read().range(&from, &to, here.state.extents_at_once()).map_or(0, |extents| extents.len())
+    let extents = here.state.read().range(&from, &to, here.state.extents_at_once()).unwrap_or_default();
+    extents.iter().map(|(_, extent)| KEYS_OF_EXTENT + extent.extra_keys()).sum()
 }
