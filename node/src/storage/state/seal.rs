@@ -10,7 +10,9 @@ fn sum(key: &[u8], value: &[u8]) -> [u8; SUM] {
 }
 
 pub(super) fn seal(key: &[u8], value: &[u8]) -> Vec<u8> {
-    [value, &sum(key, value)].concat()
+    let mut sealed = value.to_vec();
+    seal_in_place(key, &mut sealed);
+    sealed
 }
 
 pub(super) fn seal_in_place(key: &[u8], value: &mut Vec<u8>) {

@@ -12,6 +12,7 @@ use baton_core::protocol::Written;
 use baton_proto::SPEAKS;
 use redb::{Database, Durability};
 use std::fs::{self, File};
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
 /// The size of the new database's cache during the import.
@@ -82,9 +83,11 @@ impl Import {
             txn.set_durability(Durability::None).map_err(told)?;
             {
                 let mut table = txn.open_table(STATE).map_err(told)?;
+                let mut end = table.upper_bound_mut(Bound::<&[u8]>::Unbounded).map_err(told)?;
                 for (key, value) in pairs {
-                    table.insert(key.as_slice(), value.as_slice()).map_err(told)?;
+                    end.insert_before(key.as_slice(), value.as_slice()).map_err(told)?;
                 }
+                end.close().map_err(told)?;
             }
             txn.commit().map_err(told)
         })
