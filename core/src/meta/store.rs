@@ -1,7 +1,7 @@
 //! The [`Store`] that operations read from, and the reasons for which they stop.
 
-use super::{Key, Value};
-use crate::types::Errno;
+use super::{Entry, Key, Value};
+use crate::types::{Errno, Ino, Name};
 use std::collections::BTreeMap;
 
 /// A part of the state that the store lacks. The caller must fetch this part before the operation can run.
@@ -42,6 +42,14 @@ pub trait Store {
 
     /// Returns at most `max` pairs with `from <= key < to`, in order.
     fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault>;
+
+    /// Returns the entry of a name, if the directory has one.
+    fn find_entry(&self, dir: Ino, name: &Name) -> Result<Option<Entry>, Fault> {
+        Ok(match self.get(&Key::Entry(dir, name.clone()))? {
+            Some(Value::Entry(entry)) => Some(entry),
+            _ => None,
+        })
+    }
 }
 
 /// A complete store in memory: the reference for the others, and the store of the tests.

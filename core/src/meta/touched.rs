@@ -33,9 +33,7 @@ impl Op {
         for (dir, name) in self.names() {
             touched.push(Object::Entry(dir, name.clone()));
             touched.push(Object::Whole(dir));
-            if let Some(Value::Entry(entry)) = store.get(&Key::Entry(dir, name.clone()))? {
-                touched.push(Object::Whole(entry.ino));
-            }
+            touched.extend(store.find_entry(dir, name)?.map(|entry| Object::Whole(entry.ino)));
         }
         if let Op::Forward(forward) = self {
             touched.extend(forward.found.iter().copied().map(Object::Whole));

@@ -90,10 +90,7 @@ fn scan(places: &[(Key, Value)], state: &impl Store, files: &mut Vec<File>) -> R
 /// Returns the object that the name at a place refers to.
 fn found_at(place: Option<&(Key, Value)>, state: &impl Store) -> Result<Option<Ino>, Fault> {
     let Some((Key::Listing(dir, _), Value::Listing(name))) = place else { return Ok(None) };
-    Ok(match state.get(&Key::Entry(*dir, name.clone()))? {
-        Some(Value::Entry(entry)) => Some(entry.ino),
-        _ => None,
-    })
+    Ok(state.find_entry(*dir, name)?.map(|entry| entry.ino))
 }
 
 fn name_at(places: &[(Key, Value)], dir: Ino, place: Cookie) -> Option<&Name> {

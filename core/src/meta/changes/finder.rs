@@ -60,7 +60,7 @@ impl Finder {
         found: &mut Vec<Event>,
     ) -> Result<(), Fault> {
         let key = Key::Entry(dir, name.clone());
-        let before = entry(state, &key)?;
+        let before = state.find_entry(dir, name)?;
         let (what, entry) = match (before, changed.get(&key)) {
             (_, Some(Some(Value::Entry(made)))) => (What::Created, *made),
             (Some(gone), Some(None)) => (What::Removed, gone),
@@ -94,10 +94,12 @@ impl Finder {
     ) -> Result<(), Fault> {
         let old = Key::Entry(op.dir, op.name.clone());
         // If both names belong to the same object, nothing changed.
-        let (Some(left), Some(source)) = (changed.get(&old), entry(state, &old)?) else { return Ok(()) };
+        let (Some(left), Some(source)) = (changed.get(&old), state.find_entry(op.dir, &op.name)?) else {
+            return Ok(());
+        };
         let path = self.paths.in_dir(state, op.dir, &op.name)?;
         let to = self.paths.in_dir(state, op.new_dir, &op.new_name)?;
-        let target = entry(state, &Key::Entry(op.new_dir, op.new_name.clone()))?;
+        let target = state.find_entry(op.new_dir, &op.new_name)?;
         if let Some(target) = target {
             self.paths.forget(target.ino, target.kind);
         }
@@ -148,13 +150,6 @@ impl Finder {
         }
         Ok(())
     }
-}
-
-fn entry<S: Store + ?Sized>(state: &S, key: &Key) -> Result<Option<Entry>, Fault> {
-    Ok(match state.get(key)? {
-        Some(Value::Entry(entry)) => Some(entry),
-        _ => None,
-    })
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ impl Watched {
     }
 
     fn find(&self, dir: Ino, text: &str) -> Ino {
-        entry(&self.world.store, &Key::Entry(dir, name(text))).unwrap().unwrap().ino
+        self.world.store.find_entry(dir, &name(text)).unwrap().unwrap().ino
     }
 }
 

@@ -52,10 +52,9 @@ impl Listed {
             Object::Whole(ino) => self.wholes.remove(*ino),
             Object::Rights(ino) => self.rights.remove(*ino),
             Object::Entry(dir, _) if !self.names.contains_key(dir) => false,
-            Object::Entry(dir, name) => match state.get(&Key::Entry(*dir, name.clone()))? {
-                Some(Value::Entry(entry)) => self.remove_place(*dir, entry.cookie),
-                _ => false,
-            },
+            Object::Entry(dir, name) => {
+                state.find_entry(*dir, name)?.is_some_and(|entry| self.remove_place(*dir, entry.cookie))
+            }
         };
         self.count -= usize::from(was_here);
         Ok(was_here)
