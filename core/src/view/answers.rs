@@ -14,7 +14,8 @@ pub(crate) struct Asking<'v> {
     view: &'v View,
     session: Option<SessionId>,
     foreign: RefCell<Vec<Ino>>,
-    scan: RefCell<Scan>,
+    /// Only a listing with attributes has a scan. Without inodes to read, a scan would cost more than it saves.
+    scan: RefCell<Option<Scan>>,
 }
 
 impl<'v> Asking<'v> {
@@ -50,6 +51,7 @@ impl<'v> Asking<'v> {
     }
 
     fn answer_from(&self, store: &impl Store, cred: &Cred, query: &Query, keys: &mut usize) -> Result<Reply, Vec<Ino>> {
+        self.scan.replace(matches!(query, Query::ReadDir(list) if list.attrs).then(Scan::default));
         let mut txn = Txn::new(store, Stamp::default());
         let outcome = run(self.view, &mut txn, cred, query);
         *keys += txn.keys();
@@ -61,7 +63,7 @@ impl<'v> Asking<'v> {
 /// Only inodes are watched, because every question reads an object's inode before anything else of it.
 impl Store for Asking<'_> {
     fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
-        let mut value = self.scan.borrow_mut().take(key);
+        let mut value = self.scan.borrow_mut().as_mut().and_then(|scan| scan.take(key));
         if value.is_none() {
             value = self.view.get(key)?;
         }
@@ -77,8 +79,8 @@ impl Store for Asking<'_> {
 
     fn range(&self, from: &Key, to: &Key, max: usize) -> Result<Vec<(Key, Value)>, Fault> {
         let found = self.view.range(from, to, max)?;
-        if matches!(from, Key::Listing(..)) {
-            self.scan.replace(Scan::of(&found, self.view)?);
+        if let (Key::Listing(..), Some(scan)) = (from, &mut *self.scan.borrow_mut()) {
+            *scan = Scan::of(&found, self.view)?;
         }
         Ok(found)
     }
