@@ -11,6 +11,7 @@ mod members;
 mod merging;
 mod offers;
 mod parted;
+mod revocations;
 mod sessions;
 mod tokens;
 mod versions;

@@ -113,7 +113,7 @@ impl<E: Copy + Ord + Debug> Vertex<E> {
         self.with(object, |record, out| record.want(mode, object, out))
     }
 
-    /// Sets the smallest stamp for objects that nobody has touched. The root calls this before its first grant.
+    /// Raises the stamp of the objects that have no record. The root calls this before its first grant, or later too.
     pub fn begin_at(&mut self, stamp: u64) {
         self.forgotten.at_least(Known { serial: 0, stamp });
     }

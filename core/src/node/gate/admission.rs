@@ -1,7 +1,7 @@
 //! The commands that wait to be admitted, and those that were admitted and are not applied yet.
 
 use crate::session::Command;
-use crate::types::{Errno, Ino, Object, SessionId};
+use crate::types::{Errno, Ino, Numbers, Object, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Default)]
@@ -87,6 +87,22 @@ impl Admission {
 
     pub(super) fn waits(&self, session: SessionId, number: u64) -> bool {
         self.waiting.get(&session).is_some_and(|list| list.iter().any(|waiting| waiting.command.number == number))
+    }
+
+    /// Whether a command waits or is under way.
+    pub(super) fn has(&self, session: SessionId, number: u64) -> bool {
+        self.under_way.contains_key(&(session, number)) || self.waits(session, number)
+    }
+
+    /// Returns the commands that have the token of any of these objects, and will not look up their names again.
+    pub(super) fn users_of(&self, inos: &Numbers) -> Vec<(SessionId, u64)> {
+        let waiting = self.waiting.values().filter_map(VecDeque::front).filter(|first| first.stage == Stage::HasTokens);
+        let waiting = waiting.map(|first| ((first.command.session, first.command.number), &first.tokens));
+        let commands = self.under_way.iter().map(|(command, admitted)| (*command, &admitted.tokens)).chain(waiting);
+        commands
+            .filter(|(_, tokens)| tokens.iter().any(|ino| inos.contains(*ino)))
+            .map(|(command, _)| command)
+            .collect()
     }
 
     /// Returns the number of waiting commands.

@@ -242,9 +242,9 @@ impl Gate {
         self.holders.unblock(here).into_iter().for_each(|question| self.questions.wait(question));
     }
 
-    /// Returns the items that revoke delegations of silent holders.
+    /// Returns the items that revoke delegations of silent holders, and of sessions that are over.
     pub(in crate::node) fn revocations(&mut self, here: &Here) -> Vec<Item> {
-        self.holders.revocations(here)
+        self.holders.revocations(&mut self.tokens, &self.admission, here)
     }
 
     /// Looks after the holders while this node leads. Returns the items to propose.

@@ -10,9 +10,13 @@
 //! Invariants:
 //! * a lease is given only from the latest state, and only to a session that is alive there;
 //! * delegations are revoked only when their lease is over. A new leader assumes that the last one has just renewed
-//!   every lease. A holder whose lease was over returns everything, so nobody has to tell it what it has lost.
+//!   every lease. A holder whose lease was over returns everything, so nobody has to tell it what it has lost;
+//! * a revocation first waits for the objects' tokens ([`Revocation`]).
 
+use super::admission::Admission;
 use super::questions::{Asker, Question, WAITING_MAX};
+use super::revocation::Revocation;
+use super::tokens::Tokens;
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATION_LEASE_US, REPLICAS, ROOM_TO_WORK_AHEAD};
 use crate::meta::{Key, Store, Terms, Value};
 use crate::node::consensus::TICK_US;
@@ -21,8 +25,9 @@ use crate::node::outbox::Outbox;
 use crate::protocol::{Item, ToPeer};
 use crate::replicas::enough_replicas;
 use crate::session::ToMount;
-use crate::types::{Ino, NodeId, SessionId, Space};
+use crate::types::{Ino, NodeId, Numbers, SessionId, Space};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A holder that keeps others waiting loses their objects after this much silence.
 const SILENT_US: u64 = 2_600_000;
@@ -45,17 +50,47 @@ struct Holder {
     /// The objects that others wait for, and for how long others have waited since the holder was last heard.
     wanted: BTreeSet<Ino>,
     silent: u64,
+    /// Whether both the session and the lease are over.
+    is_gone: bool,
     /// The time until which a revocation is not proposed again, unless the wanted objects change.
     revoking_until: u64,
+    revocation: Option<Revocation>,
 }
 
 impl Holder {
     fn new(now: u64) -> Holder {
-        Holder { renewed: now, way: None, wanted: BTreeSet::new(), silent: 0, revoking_until: 0 }
+        Holder {
+            renewed: now,
+            way: None,
+            wanted: BTreeSet::new(),
+            silent: 0,
+            is_gone: false,
+            revoking_until: 0,
+            revocation: None,
+        }
     }
 
     fn some_wanted(&self) -> Vec<Ino> {
         self.wanted.iter().take(DELEGATED_AT_ONCE).copied().collect()
+    }
+
+    /// Returns the item that is due, and the objects that it revokes: all of a session that is over, or the wanted ones
+    /// of a silent holder. Only the first object has to wait for the silence, so a walk through a holder's tree costs a
+    /// commit for each directory, as with a holder that answers.
+    fn due(&self, session: SessionId, here: &Here) -> Option<(Item, Arc<Numbers>)> {
+        if self.is_gone {
+            return Some((Item::Revoke(session), here.state.read().delegations.0.get(&session)?.clone()));
+        }
+        if self.silent < SILENT_US || self.wanted.is_empty() {
+            return None;
+        }
+        let last = here.state.sessions().get(&session)?.last;
+        if !here.state.revokes_some() {
+            return Some((Item::EndSession(session), Arc::default()));
+        }
+        let (inos, mut revoked) = (self.some_wanted(), Numbers::default());
+        inos.iter().for_each(|ino| _ = revoked.insert(*ino));
+        Some((Item::RevokeSome { session, last, inos }, Arc::new(revoked)))
     }
 
     fn reclaim(&self, session: SessionId, inos: Vec<Ino>, out: &mut Outbox) {
@@ -143,25 +178,24 @@ impl Holders {
         free.map(|(question, _)| question).collect()
     }
 
-    /// Returns the items that revoke what others want of silent holders. Only the first object has to wait for the
-    /// silence, so a walk through a holder's tree costs a commit for each directory, as with a holder that answers.
-    pub(super) fn revocations(&mut self, here: &Here) -> Vec<Item> {
-        let now = here.mono();
-        let is_due =
-            |holder: &Holder| holder.silent >= SILENT_US && !holder.wanted.is_empty() && now >= holder.revoking_until;
-        let revoke = |(&session, holder): (&SessionId, &mut Holder)| {
-            holder.revoking_until = now + REVOKE_AGAIN_US;
-            let last = here.state.sessions().get(&session)?.last;
-            Some(match here.state.revokes_some() {
-                true => Item::RevokeSome { session, last, inos: holder.some_wanted() },
-                false => Item::EndSession(session),
-            })
-        };
-        self.holders.iter_mut().filter(|(_, holder)| is_due(holder)).filter_map(revoke).collect()
+    /// Begins the revocations that are due. Returns the items of those that need not wait any longer.
+    pub(super) fn revocations(&mut self, tokens: &mut Tokens, admission: &Admission, here: &Here) -> Vec<Item> {
+        let (now, mut items) = (here.mono(), Vec::new());
+        for (&session, holder) in &mut self.holders {
+            if holder.revocation.is_none()
+                && now >= holder.revoking_until
+                && let Some((item, inos)) = holder.due(session, here)
+            {
+                holder.revoking_until = now + REVOKE_AGAIN_US;
+                holder.revocation = Some(Revocation::begin(item, &inos, tokens, admission, here));
+            }
+            let ready = holder.revocation.take_if(|revocation| revocation.is_ready(tokens, admission));
+            items.extend(ready.map(|revocation| revocation.item));
+        }
+        items
     }
 
-    /// Repeats the requests to return objects. Returns the items that end the sessions of holders without the rights,
-    /// and the delegations of sessions that are over.
+    /// Repeats the requests to return objects. Returns the items that end the sessions of holders without the rights.
     pub(super) fn tick(&mut self, here: &Here, out: &mut Outbox) -> Vec<Item> {
         let (now, mut items) = (here.mono(), Vec::new());
         // A pause of this node is no silence of a mount.
@@ -171,11 +205,7 @@ impl Holders {
         for &session in delegations.0.keys() {
             let holder = self.of(session, now);
             if !sessions.contains_key(&session) {
-                if now >= holder.renewed + DELEGATION_LEASE_US {
-                    // If the entry gets lost, it is proposed again after another lease.
-                    holder.renewed = now;
-                    items.push(Item::Revoke(session));
-                }
+                holder.is_gone = now >= holder.renewed + DELEGATION_LEASE_US;
                 continue;
             }
             holder.reclaim(session, holder.some_wanted(), out);

@@ -22,7 +22,7 @@
 //!   message about them is lost.
 //! * Questions: [`questions`] has those that wait, and [`answer`] answers them.
 //! * Delegations: [`holders`] has mounts return them. Only for these do questions wait. [`handover`] lists the
-//!   copies of a holder's [`offer`].
+//!   copies of a holder's [`offer`], and a [`revocation`] waits for tokens.
 //! * [`rows`] lists copies for people.
 
 mod admission;
@@ -36,6 +36,7 @@ mod lend;
 mod offer;
 mod pass;
 mod questions;
+mod revocation;
 mod rows;
 mod tokens;
 

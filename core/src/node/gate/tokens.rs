@@ -34,7 +34,7 @@ use crate::node::outbox::Outbox;
 use crate::node::tree::Tree;
 use crate::protocol::{Parcel, ToPeer, TreeId};
 use crate::token::{Mode, Output, Row, Vertex, Wanted};
-use crate::types::{Ino, NodeId};
+use crate::types::{Ino, NodeId, Numbers};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The interval at which a node renews its lease, and the time for which it continues after somebody last used the
@@ -74,7 +74,7 @@ pub(super) struct Tokens {
     active_until: u64,
     /// The number of exclusive grants that have come for each object, and that waiting commands have not taken yet.
     granted: BTreeMap<Ino, u32>,
-    /// The number of requests for exclusive use of each object whose commands are gone.
+    /// The number of requests for exclusive use of each object that no command waits for.
     unwanted: BTreeMap<Ino, u32>,
     /// Objects that were requested for shared use and have not come yet.
     sharing: BTreeSet<Ino>,
@@ -268,6 +268,30 @@ impl Tokens {
         } else {
             *self.unwanted.entry(ino).or_default() += 1;
         }
+    }
+
+    /// Has the tokens of these objects come to the root once, so that they leave with an index of at least `stamp`.
+    /// Returns the objects whose tokens are not here yet.
+    pub(super) fn fetch(&mut self, inos: &Numbers, stamp: u64, now: u64) -> Vec<Ino> {
+        self.vertex.begin_at(stamp);
+        let known = inos.ranges().flat_map(|range| {
+            self.vertex.known_from(Ino(range.start)).map(|(ino, _)| ino).take_while(move |ino| ino.0 < range.end)
+        });
+        let mut away = Vec::new();
+        for ino in Vec::from_iter(known) {
+            if self.want(ino, now) {
+                self.end_use(ino);
+            } else {
+                *self.unwanted.entry(ino).or_default() += 1;
+                away.push(ino);
+            }
+        }
+        away
+    }
+
+    /// Whether a token is still on its way after [`Tokens::fetch`]. In a new tree, all tokens are at the root.
+    pub(super) fn is_being_fetched(&self, ino: Ino) -> bool {
+        self.unwanted.contains_key(&ino)
     }
 
     pub(super) fn end_use(&mut self, ino: Ino) {
