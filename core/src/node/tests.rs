@@ -11,6 +11,7 @@ mod members;
 mod merging;
 mod offers;
 mod parted;
+mod reaping;
 mod revocations;
 mod sessions;
 mod tokens;
