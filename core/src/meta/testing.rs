@@ -1,9 +1,10 @@
 //! Helpers for unit tests: a small world with one file system in memory.
 
 use super::ops::{
-    Create, GetAttr, Lookup, LookupName, Mkdir, Mknod, SetAttr, SetXattr, SliceRef, Write, WriteAt, WriteData, XattrHow,
+    Create, GetAttr, Lookup, LookupName, Mkdir, Mknod, Replay, SetAttr, SetXattr, SliceRef, Write, WriteAt, WriteData,
+    XattrHow,
 };
-use super::{Answer, Inode, Memory, Op, Query, Run, Step, Stop, Txn, check};
+use super::{Answer, Inode, Memory, Op, Query, Run, Step, Stop, Store, Txn, check};
 use crate::limits::{EXTENTS_AT_ONCE, OPERATION_KEYS_MAX};
 use crate::types::{Attr, Cred, Errno, Ino, Kind, Name, NodeId, Owner, SessionId, SliceId, Stamp, XattrName};
 use bytes::Bytes;
@@ -31,6 +32,12 @@ pub(crate) fn name(text: &str) -> Name {
 
 pub(crate) fn slice(number: u64, len: u32) -> SliceRef {
     SliceRef { id: SliceId { session: SessionId(1), number }, len, nodes: vec![NodeId(1)] }
+}
+
+/// Returns an operation as a mount's journal has it, with the outcome that it has on these records.
+pub(crate) fn predicted(records: &impl Store, op: impl Into<Op>, stamp: Stamp) -> Replay {
+    let replay = Replay { op: Box::new(op.into()), stamp, made: None, merged: 0, outcome: 0 };
+    Replay { outcome: replay.carry_out(&mut Txn::new(records, stamp), &Cred::ROOT).unwrap().1, ..replay }
 }
 
 impl World {

@@ -113,8 +113,8 @@ impl<E: Copy + Ord + Debug> Vertex<E> {
         self.with(object, |record, out| record.want(mode, object, out))
     }
 
-    /// Raises the stamp of the objects that have no record. The root calls this before its first grant, or later too.
-    pub fn begin_at(&mut self, stamp: u64) {
+    /// Raises the stamp of the objects that have no record. Only the root calls this.
+    pub fn raise_stamp(&mut self, stamp: u64) {
         self.forgotten.at_least(Known { serial: 0, stamp });
     }
 

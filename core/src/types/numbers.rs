@@ -53,6 +53,16 @@ impl Numbers {
     }
 }
 
+impl<N: Into<u64>> FromIterator<N> for Numbers {
+    fn from_iter<I: IntoIterator<Item = N>>(numbers: I) -> Numbers {
+        let mut set = Numbers::default();
+        for number in numbers {
+            set.insert(number);
+        }
+        set
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -88,8 +88,8 @@ impl Holder {
         if !here.state.revokes_some() {
             return Some((Item::EndSession(session), Arc::default()));
         }
-        let (inos, mut revoked) = (self.some_wanted(), Numbers::default());
-        inos.iter().for_each(|ino| _ = revoked.insert(*ino));
+        let inos = self.some_wanted();
+        let revoked = inos.iter().copied().collect();
         Some((Item::RevokeSome { session, last, inos }, Arc::new(revoked)))
     }
 

@@ -50,9 +50,7 @@ mod tests {
         let (session, tokens, mut admission) = (SessionId(1), Tokens::default(), Admission::default());
         let using = |ino| Admitted { objects: Vec::new(), tokens: vec![Ino::ROOT, Ino(ino)], sent: None };
         admission.under_way.extend([((session, 1), using(7)), ((session, 2), using(8))]);
-        let mut revoked = Numbers::default();
-        revoked.insert(Ino(7));
-        let (item, commands) = (Item::Revoke(SessionId(2)), admission.users_of(&revoked));
+        let (item, commands) = (Item::Revoke(SessionId(2)), admission.users_of(&Numbers::from_iter([Ino(7)])));
         let mut revocation = Revocation { item, tokens: Vec::new(), commands };
 
         admission.under_way.insert((session, 3), using(7));

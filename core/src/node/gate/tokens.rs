@@ -157,7 +157,7 @@ impl Tokens {
     /// the state has reached the index `at`.
     pub(super) fn root(me: NodeId, tree: Tree, at: u64) -> Tokens {
         let mut tokens = Tokens::new(me, tree, 0, Some(me));
-        tokens.vertex.begin_at(at);
+        tokens.vertex.raise_stamp(at);
         tokens
     }
 
@@ -273,7 +273,7 @@ impl Tokens {
     /// Has the tokens of these objects come to the root once, so that they leave with an index of at least `stamp`.
     /// Returns the objects whose tokens are not here yet.
     pub(super) fn fetch(&mut self, inos: &Numbers, stamp: u64, now: u64) -> Vec<Ino> {
-        self.vertex.begin_at(stamp);
+        self.vertex.raise_stamp(stamp);
         let known = inos.ranges().flat_map(|range| {
             self.vertex.known_from(Ino(range.start)).map(|(ino, _)| ino).take_while(move |ino| ino.0 < range.end)
         });

@@ -1,7 +1,7 @@
 use super::*;
 use crate::meta::locks::LockKind;
 use crate::meta::ops::*;
-use crate::meta::testing::name;
+use crate::meta::testing::{self, name};
 use crate::meta::{Inode, Memory, Txn, delegation};
 use crate::node::load::Load;
 use crate::protocol::{Batch, NEWEST, REFUSES_AFTER_RETURN, RETURNS_GATES, Speaks, encode_batch};
@@ -60,8 +60,7 @@ fn predicted(state: &State, write: Write) -> Replay {
     let volume = state.read().get(&Key::Volume).unwrap().unwrap();
     let known =
         Memory([(Key::Volume, volume), (Key::Inode(FILE), Value::Inode(Inode { covers: 0, ..file(state) }))].into());
-    let replay = Replay { op: Box::new(write.into()), stamp: Stamp::new(2, 0), made: None, merged: 0, outcome: 0 };
-    Replay { outcome: replay.carry_out(&mut Txn::new(&known, replay.stamp), &Cred::ROOT).unwrap().1, ..replay }
+    testing::predicted(&known, write, Stamp::new(2, 0))
 }
 
 #[test]
