@@ -40,6 +40,13 @@ impl std::fmt::Display for Mark {
     }
 }
 
+/// Makes sure that reading a file returns only bytes that are on the disk. The page cache may have others: a killed
+/// process leaves writes that were not synced yet, and after a failed sync Linux takes the unwritten pages for clean.
+fn sync_and_uncache(file: &std::fs::File) -> std::io::Result<()> {
+    file.sync_data()?;
+    Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?)
+}
+
 /// Makes the names in a folder durable after a file was created, renamed or removed there.
 fn sync_folder(dir: &std::path::Path) -> std::io::Result<()> {
     let dir = if dir.as_os_str().is_empty() { std::path::Path::new(".") } else { dir };

@@ -27,6 +27,7 @@ mod secret;
 mod shaken;
 mod shell;
 mod small_disk;
+mod thin_disk;
 
 pub use apart::{go_first, heavy_turn, ran_alone};
 pub use api::Api;
@@ -47,6 +48,7 @@ pub use secret::{operator, secret, secret_of};
 pub use shaken::Shaken;
 pub use shell::{Outcome, sh, sh_within, try_sh, with_baton};
 pub use small_disk::SmallDisk;
+pub use thin_disk::ThinDisk;
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};

@@ -27,7 +27,7 @@ mod contents;
 mod engine;
 mod recover;
 
-use super::{Mark, StorageError};
+use super::{Mark, StorageError, sync_and_uncache, sync_folder};
 use crate::unpoisoned::unpoisoned;
 use contents::Span;
 pub use contents::{LogWrite, Recovered};
@@ -153,16 +153,16 @@ impl RaftLog {
     }
 }
 
-/// Syncs all files. Writes that a killed process had not synced can be read, so they have to be durable from now on.
+/// Syncs all files before they are read.
 fn sync_all(dir: &Path) -> std::io::Result<()> {
     for file in std::fs::read_dir(dir)? {
         let path = file?.path();
         if path.extension().is_some_and(|kind| kind == "raftlog") {
-            std::fs::File::open(path)?.sync_data()?;
+            sync_and_uncache(&std::fs::File::open(path)?)?;
         }
     }
     // A file that was about to be recycled may have a new name.
-    std::fs::File::open(dir)?.sync_all()
+    sync_folder(dir)
 }
 
 #[cfg(test)]

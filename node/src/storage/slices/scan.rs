@@ -9,6 +9,7 @@ use super::files::{Files, punch, read_up_to};
 use super::location::{ALIGN, Location};
 use super::read::damaged_block;
 use super::record::{self, HEADER_MAX, Header};
+use crate::storage::sync_and_uncache;
 use baton_core::types::SliceId;
 use rustix::fs::{SeekFrom, seek};
 use std::collections::HashMap;
@@ -82,6 +83,9 @@ impl Found {
 
 fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) -> io::Result<()> {
     let file = files.get(segment)?;
+    if newest {
+        sync_and_uncache(&file)?;
+    }
     let walked = walk(&file, segment)?;
     let (mut live, mut end) = (0, 0);
     for (offset, header) in walked.records {
@@ -104,7 +108,6 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
             punch(&file, offset, len)?;
         }
         file.set_len(end)?;
-        // Records that a killed process had not synced can be read, too, so they have to be durable from now on.
         file.sync_data()?;
         found.end = Some((segment, end));
     } else {

@@ -6,6 +6,7 @@
 //! module keeps the checksum of every block in memory (a thousandth of the file). Each checksum is computed when the
 //! file is opened, before redb checks all pages, updated with every write, and compared with every read.
 
+use crate::storage::sync_and_uncache;
 use crate::unpoisoned::unpoisoned;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
@@ -39,6 +40,7 @@ impl CheckedFile {
             Err(rustix::io::Errno::WOULDBLOCK) => return Ok(None),
             outcome => outcome?,
         }
+        sync_and_uncache(&file)?;
         let len = file.metadata()?.len();
         let mut of = Vec::with_capacity(blocks(len));
         let mut stride = vec![0; STRIDE];

@@ -1,0 +1,41 @@
+//! A thinly provisioned disk: ext4 believes in room that the device does not have, so writes succeed and syncs fail.
+
+use super::{SmallDisk, folder, sh};
+use rustix::mount::{UnmountFlags, unmount};
+use std::path::{Path, PathBuf};
+
+/// A mounted disk. Its loop device goes with the mount.
+pub struct ThinDisk {
+    at: PathBuf,
+    pool: SmallDisk,
+}
+
+impl ThinDisk {
+    /// Mounts a disk, or returns `None` with the reason printed if the test does not run as root.
+    pub fn new() -> Option<ThinDisk> {
+        let (pool, at) = (SmallDisk::new(100)?, folder("thin-disk"));
+        // Without a journal, only the data of files is written.
+        let lines = "truncate -s 400M image; mkfs.ext4 -q -b 4096 -O ^has_journal -E lazy_itable_init=0 image";
+        sh(pool.path(), &format!("{lines}; mount -o loop image {}", at.display()));
+        Some(ThinDisk { at, pool })
+    }
+
+    /// Runs `act` while the device refuses to write any block that has only zeros so far.
+    pub fn while_full<T>(&self, act: impl FnOnce() -> T) -> T {
+        sh(self.pool.path(), &format!("sync -f {}; fallocate --dig-holes image", self.at.display()));
+        self.pool.fill_up_to(0);
+        let outcome = act();
+        self.pool.make_room();
+        outcome
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.at
+    }
+}
+
+impl Drop for ThinDisk {
+    fn drop(&mut self) {
+        let _gone = unmount(&self.at, UnmountFlags::DETACH);
+    }
+}
