@@ -65,7 +65,7 @@ impl Consensus {
     pub(in crate::node) fn step(
         &mut self,
         from: NodeId,
-        message: Box<Message>,
+        mut message: Box<Message>,
         now: u64,
         applied: u64,
         out: &mut Outbox,
@@ -84,6 +84,8 @@ impl Consensus {
             MessageType::MsgHeartbeat if self.disk_hangs(now) => return false,
             // Raft stops the process if it is told to commit an entry that it does not have.
             MessageType::MsgHeartbeat if message.commit > self.last_index() => return false,
+            // The leader may rely on entries that this node has lost, and Raft would commit older ones in their place.
+            MessageType::MsgHeartbeat if !self.join.member => message.commit = message.commit.min(self.committed()),
             MessageType::MsgAppend
                 if !well_formed(&message)
                     || !self.speaks_what_came(&message, applied, out)

@@ -132,7 +132,8 @@ impl Consensus {
         if !self.join.member {
             let fresh = |node: NodeId| self.join.peers.get(&node).is_some_and(|p| p.0);
             let all_fresh = self.is_fresh(applied) && self.others().into_iter().all(fresh);
-            if self.join.target.is_some_and(|target| target > 0 && applied >= target) {
+            let is_of_this_term = |index| self.raw.raft.raft_log.match_term(index, self.term());
+            if self.join.target.is_some_and(|target| target > 0 && applied >= target && is_of_this_term(target)) {
                 self.join.behind.get_or_insert(self.persisting.newest());
             }
             let caught_up = self.join.behind.is_some_and(|behind| self.persisting.has_all_up_to(behind));

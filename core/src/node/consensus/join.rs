@@ -1,15 +1,16 @@
 //! Decides whether this node votes.
 //!
 //! A voter that lost its disk has forgotten whom it elected and which entries it acknowledged. If it continued to vote
-//! as if nothing had happened, entries that were committed with its help could be lost. So a node with an empty folder
-//! does not vote until one of two things is certain. Then the node records durably that it is a *member*:
+//! as if nothing had happened, entries that were committed with its help could be lost. So a node with an empty folder,
+//! or with a log that has lost its end, does not vote until one of two things is certain. Then the node records durably that it is a *member*:
 //!
 //! * **In a new cluster**, every node of the configuration, itself included, has said that its log is empty (*fresh*).
 //! * **In an existing one**, a leader has brought this node's log up to the leader's commit index, and all of it is on
 //!   the disk. At first, the leader may still count entries that this node acknowledged before it lost its disk. The
 //!   leader forgets these acknowledgements when it hears that the node is empty. So a commit index counts only if it
-//!   came with an append that fitted this node's log: before the leader has forgotten, it sends no append that fits an
-//!   empty log.
+//!   came with an append that fitted this node's log: before the leader has forgotten, it sends no append that fits such
+//!   a log. The entry at that index has to be of the leader's own term, because a new leader does not know yet how much
+//!   was committed before.
 //!
 //! The node has also forgotten *for whom* it voted. A candidate may have its vote on the way and become the leader,
 //! while an older leader counts this node's acknowledgements towards a majority (seed 1086197). So a node that is

@@ -248,6 +248,62 @@ fn a_node_that_lost_its_disk_votes_only_when_what_it_caught_up_with_is_durable()
 }
 
 /// Seed 4015343: the node got everything as a snapshot, and Raft had nothing more to send to it.
+/// A node that has lost its disk, and hears from a new leader only what a test says.
+struct Emptied {
+    cluster: Cluster,
+    leader: NodeId,
+    node: NodeId,
+    term: u64,
+    /// The term of the node's last entry.
+    last_term: u64,
+}
+
+impl Emptied {
+    fn new() -> Emptied {
+        let mut cluster = Cluster::formed();
+        let (leader, node) = (cluster.leader(), cluster.follower());
+        cluster.deaf.insert(node);
+        cluster.start(node, 3);
+        cluster.pass(200_000);
+        cluster.cut.insert(node);
+        let term = cluster.machine(leader).here.consensus.term() + 1;
+        Emptied { cluster, leader, node, term, last_term: 0 }
+    }
+
+    /// Gives the node a message with entries of these terms, which follow its log.
+    fn hears(&mut self, msg_type: MessageType, terms: &[u64], commit: u64) -> &consensus::Consensus {
+        let index = self.cluster.machine(self.node).here.consensus.last_index();
+        let entries =
+            (index + 1..).zip(terms).map(|(index, &term)| Entry { index, term, ..Entry::default() }).collect();
+        let (from, to, term, log_term) = (self.leader.0, self.node.0, self.term, self.last_term);
+        self.last_term = terms.last().copied().unwrap_or(log_term);
+        let message = Message { msg_type, from, to, term, index, log_term, entries, commit, ..Message::default() };
+        let message = ToPeer::Raft(Box::new(message));
+        self.cluster.peers.get_mut(&self.node).unwrap().inbox.push(Input::Peer { from: self.leader, message });
+        self.cluster.pass(200_000);
+        &self.cluster.machine(self.node).here.consensus
+    }
+}
+
+/// The node may have acknowledged later entries, and the last leader may have committed them.
+#[test]
+fn a_node_that_lost_its_disk_does_not_go_by_the_commit_index_of_an_earlier_term() {
+    let mut node = Emptied::new();
+    let (old, new) = (node.term - 1, node.term);
+    assert!(!node.hears(MessageType::MsgAppend, &[old], 1).is_member());
+    assert!(node.hears(MessageType::MsgAppend, &[old, new], 3).is_member());
+}
+
+/// The disk may have lost the write that replaced these entries.
+#[test]
+fn a_heartbeat_commits_nothing_on_a_node_that_has_not_caught_up() {
+    let mut node = Emptied::new();
+    let old = node.term - 1;
+    assert_eq!(node.hears(MessageType::MsgAppend, &[old, old], 0).last_index(), 2);
+    node.term += 1;
+    assert_eq!(node.hears(MessageType::MsgHeartbeat, &[], 2).committed(), 0);
+}
+
 #[test]
 fn a_node_that_fetched_all_there_is_votes_though_nothing_follows() {
     let mut cluster = Cluster::formed();
