@@ -42,7 +42,15 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
         }
         opened => opened?,
     };
+    if recovered.has_lost_writes {
+        give_up_vote(&mut folder, config)?;
+    }
     let (log, recovered, state) = settle(&mut folder, config, log, recovered, state)?;
+    // An empty node could help to elect another empty one.
+    if folder.take_vote_anyway() && recovered.last_index() > 0 {
+        tracing::warn!("this node votes as its operator has asked, although it may lack acknowledged changes");
+        folder.set_member()?;
+    }
     let (slices, report) = SliceStore::open(&folder.slices())?;
     for damaged in &report.damaged {
         tracing::error!("slices on this disk are damaged ({damaged:?}); this node fetches them again from the others");
@@ -61,6 +69,20 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
 /// if there is no list.
 fn has_others(folder: &DataFolder, config: &NodeConfig) -> Result<bool, NodeError> {
     Ok(folder.members()?.map_or(config.peers.len(), |members| members.nodes.len()) > 1)
+}
+
+/// Reports that the log has lost its end, and keeps the node from voting until the others have filled the log again.
+fn give_up_vote(folder: &mut DataFolder, config: &NodeConfig) -> Result<(), NodeError> {
+    const LOST: &str = "the disk has lost or damaged the last writes to the log, after it had synced them";
+    if has_others(folder, config)? {
+        tracing::error!(
+            "{LOST}: this node votes again when it has caught up. Check the disk. If a majority of the nodes says this, see \"Lost majority\" in docs/operations.md"
+        );
+        folder.unset_member()?;
+    } else {
+        tracing::error!("{LOST}: the last changes may be gone, because no other node has them. Check the disk");
+    }
+    Ok(())
 }
 
 fn open_log_and_state(folder: &DataFolder) -> Result<(RaftLog, Recovered, State), StorageError> {
@@ -195,6 +217,25 @@ mod tests {
                 assert_eq!((opened.recovered.hard_state.term, opened.recovered.hard_state.vote), (2, 1));
             }
         }
+    }
+
+    #[test]
+    fn a_node_does_not_vote_if_its_log_has_lost_an_entry_that_the_state_does_not_have_yet() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = folder(dir.path(), 5);
+        let Opened { log, folder, .. } = open(&config).unwrap();
+        let file = folder.log().join("0000000000000001.raftlog");
+        let before = std::fs::read(&file).unwrap();
+        let entries = vec![Entry { index: 10, term: 2, ..Entry::default() }];
+        log.append(&LogWrite { entries, ..LogWrite::default() }, true).unwrap();
+        assert!(folder.is_member());
+        drop((log, folder));
+        std::fs::write(&file, before).unwrap();
+        assert!(!open(&config).unwrap().folder.is_member());
+
+        std::fs::write(config.data.join("vote-anyway"), "").unwrap();
+        assert!(open(&config).unwrap().folder.is_member());
+        assert!(!config.data.join("vote-anyway").exists());
     }
 
     #[test]

@@ -74,12 +74,17 @@ impl Nodes {
         }
     }
 
-    /// Simulates a start that finds the log and the state damaged, but not the slices.
+    /// Simulates a start that finds the end of the log damaged, or the whole log and the state. The slices stay.
     pub(crate) fn lose_log(&mut self, scene: &mut Scene, node: usize) {
         if self.nobody_lags() && self.all.iter().all(|n| n.erased == 0) {
-            scene.count("log and state damaged");
             self.kill(scene, node);
-            self.all[node].disk.lose_log();
+            if scene.rng.one_in(2) {
+                scene.count("end of the log lost");
+                self.all[node].disk.lose_end_of_log(&mut scene.rng);
+            } else {
+                scene.count("log and state damaged");
+                self.all[node].disk.lose_log();
+            }
             self.all[node].erased += 1;
             let down = scene.rng.range(1_000, 5_000_000);
             scene.after(down, Event::Fault(Fault::Restart(node)));

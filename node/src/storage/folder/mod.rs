@@ -28,6 +28,8 @@ use std::path::{Path, PathBuf};
 
 /// The name of a file that exists if the node found its state damaged before it stopped.
 const REBUILD: &str = "rebuild";
+/// The name of a file by which an operator has a node vote, although its log has lost writes.
+const VOTE_ANYWAY: &str = "vote-anyway";
 
 /// A node's folder, locked for as long as this value lives.
 #[derive(Debug)]
@@ -164,6 +166,11 @@ impl DataFolder {
 
     pub fn wants_rebuild(&self) -> bool {
         self.path.join(REBUILD).exists()
+    }
+
+    /// Returns whether an operator has accepted the loss of the log's last writes. That counts for one start.
+    pub fn take_vote_anyway(&self) -> bool {
+        fs::remove_file(self.path.join(VOTE_ANYWAY)).is_ok()
     }
 
     /// Moves the log and the state to a folder of their own, where people can examine them, and returns that folder.

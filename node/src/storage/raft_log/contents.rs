@@ -21,6 +21,8 @@ pub struct Recovered {
     /// The position before the first entry.
     pub base: Mark,
     pub entries: Vec<Entry>,
+    /// Whether writes are missing that had been synced. The node may have acknowledged them, or voted in them.
+    pub has_lost_writes: bool,
 }
 
 impl Recovered {
@@ -39,6 +41,8 @@ pub(super) struct Span {
     pub(super) synced: u64,
     pub(super) hard_state: HardState,
     pub(super) conf_state: ConfState,
+    /// The number of the last write.
+    pub(super) writes: u64,
     pub(super) failed: bool,
 }
 

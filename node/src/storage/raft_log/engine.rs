@@ -3,17 +3,20 @@
 use super::contents::{LogWrite, Span};
 use crate::storage::{Mark, StorageError};
 use raft::eraftpb::Entry;
-use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
+use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// The engine can store many Raft groups, called regions; Baton has one.
+/// The engine can store many Raft groups, called regions; Baton has one. The number of the last write has a region of
+/// its own, so that no reset of the log erases it.
 pub(super) const REGION: u64 = 1;
+const NUMBER_REGION: u64 = 2;
 pub(super) const HARD_STATE: &[u8] = b"hard-state";
 pub(super) const CONF_STATE: &[u8] = b"conf-state";
 pub(super) const BASE: &[u8] = b"base";
 pub(super) const SYNCED: &[u8] = b"synced";
+const NUMBER: &[u8] = b"number";
 
 /// The size of a log file: small enough that a compaction soon frees a file, large enough that a rotation is rare.
 pub(super) const FILE_BYTES: u64 = 32 * 1024 * 1024;
@@ -97,6 +100,20 @@ pub(super) fn encode(write: &LogWrite, next: &Span) -> raft_engine::Result<LogBa
 /// that they were acknowledged.
 pub(super) fn put_synced(batch: &mut LogBatch, synced: u64) -> raft_engine::Result<()> {
     batch.put(REGION, SYNCED.to_vec(), synced.to_le_bytes().to_vec())
+}
+
+/// Adds the write's own number, for the [witness](super::witness).
+pub(super) fn put_number(batch: &mut LogBatch, number: u64) -> raft_engine::Result<()> {
+    batch.put(NUMBER_REGION, NUMBER.to_vec(), number.to_le_bytes().to_vec())
+}
+
+/// Returns the number of the last write that the engine has, or 0.
+pub(super) fn last_write(engine: &Engine) -> u64 {
+    get_word(engine, NUMBER_REGION, NUMBER).unwrap_or(0)
+}
+
+pub(super) fn get_word(engine: &Engine, region: u64, key: &[u8]) -> Option<u64> {
+    engine.get(region, key)?.try_into().ok().map(u64::from_le_bytes)
 }
 
 pub(super) fn put_base(batch: &mut LogBatch, base: Mark) -> raft_engine::Result<()> {

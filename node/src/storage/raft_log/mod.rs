@@ -15,36 +15,38 @@
 //! A tail torn by a power cut was never acknowledged, and is cut off when the log is opened. The engine does that if
 //! the last batch is torn. If several batches were to be synced together, an earlier one may be torn, too: its end may
 //! be on the disk without its entries. So every write has the index of the last entry that was synced before it, and
-//! unreadable entries after that index are cut off here. A damaged batch can be distinguished from a torn one only if
-//! that index, a later file or the commit index shows that the log continued after the batch. A node should also
-//! compare [`Recovered::last_index`] with its state's applied index: a log never ends before that.
+//! unreadable entries after that index are cut off here. A batch counts as damaged, and not as torn, if that index, a
+//! later file, the commit index or the [`witness`] shows that it was synced. A node should also compare
+//! [`Recovered::last_index`] with its state's applied index: a log never ends before that.
 //!
-//! Two kinds of damage cannot be detected. One is a flipped bit in the data that was synced last. The other is a
-//! flipped bit in the frame (not the entries) of any batch in the newest file, because the engine takes a broken frame
-//! for the end of the log. Both affect only the few seconds since the last checkpoint.
+//! Damage goes unnoticed only after a power cut, and only in the writes that the witness on the disk does not cover yet.
 
 mod contents;
 mod engine;
 mod recover;
+mod witness;
 
 use super::{Mark, StorageError, sync_and_uncache, sync_folder};
 use crate::unpoisoned::unpoisoned;
 use contents::Span;
 pub use contents::{LogWrite, Recovered};
 use engine::{
-    FILE_BYTES, REGION, config, encode, engine_error, has_a_damaged_header, open_error, put_base, put_synced,
+    FILE_BYTES, REGION, config, encode, engine_error, has_a_damaged_header, last_write, open_error, put_base,
+    put_number, put_synced,
 };
 use raft_engine::{Command, Engine, LogBatch};
 use recover::{CONTRADICTION, recover_apart};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use witness::Witness;
 
 /// The Raft log. One thread appends to it while another compacts it.
 pub struct RaftLog {
     engine: Engine,
     dir: PathBuf,
     span: Mutex<Span>,
+    witness: Witness,
 }
 
 impl RaftLog {
@@ -64,16 +66,19 @@ impl RaftLog {
         let engine = catch_unwind(AssertUnwindSafe(|| Engine::open(config)))
             .map_err(|_| StorageError::damaged(WHAT, dir, CONTRADICTION))?
             .map_err(|error| open_error(WHAT, dir, error))?;
-        let recovered = recover_apart(&engine, dir)?;
+        let witness = Witness::open(dir).map_err(StorageError::io(WHAT, dir))?;
+        let witnessed = witness.synced();
+        let recovered = recover_apart(&engine, dir, witnessed)?;
         let span = Span {
             base: recovered.base,
             last: recovered.last_index(),
             synced: recovered.last_index(),
             hard_state: recovered.hard_state.clone(),
             conf_state: recovered.conf_state.clone(),
+            writes: last_write(&engine).max(witnessed),
             failed: false,
         };
-        Ok((RaftLog { engine, dir: dir.to_owned(), span: Mutex::new(span) }, recovered))
+        Ok((RaftLog { engine, dir: dir.to_owned(), span: Mutex::new(span), witness }, recovered))
     }
 
     /// Writes all of `write` or, after a crash, none of it. With `sync`, this returns when the write and everything
@@ -85,7 +90,7 @@ impl RaftLog {
             span.after(write).map_err(|why| StorageError::Refused { what: WHAT, path: self.dir.clone(), why })?;
         let mut batch = encode(write, &next).map_err(|error| engine_error(WHAT, &self.dir, error))?;
         self.write(WHAT, &mut span, &mut batch, sync)?;
-        *span = next;
+        *span = Span { writes: span.writes, ..next };
         if sync {
             span.synced = span.last;
         }
@@ -131,11 +136,16 @@ impl RaftLog {
         if span.failed {
             return Err(failed());
         }
+        span.writes += 1;
+        put_number(batch, span.writes).map_err(|error| engine_error(what, &self.dir, error))?;
         // Set while the write is under way, because the engine panics if a sync fails.
         span.failed = true;
         match catch_unwind(AssertUnwindSafe(|| self.engine.write(batch, sync))) {
             Ok(Ok(_)) => {
                 span.failed = false;
+                if sync {
+                    self.witness.note_synced(span.writes);
+                }
                 Ok(())
             }
             Ok(Err(error)) => {

@@ -1,7 +1,9 @@
 //! Reads the log when it is opened, and cuts off entries that a crash tore.
 
 use super::contents::Recovered;
-use super::engine::{BASE, CONF_STATE, Entries, HARD_STATE, REGION, SYNCED, engine_error, put_base, put_synced};
+use super::engine::{
+    BASE, CONF_STATE, Entries, HARD_STATE, REGION, SYNCED, engine_error, get_word, last_write, put_base, put_synced,
+};
 use crate::storage::{Mark, StorageError};
 use raft::eraftpb::Entry;
 use raft_engine::{Command, Engine, LogBatch};
@@ -13,13 +15,13 @@ const READ_BYTES: usize = 16 * 1024 * 1024;
 pub(super) const CONTRADICTION: &str = "its files contradict each other";
 
 /// Reads the log on a thread that does nothing else. The engine caches the last block that each thread has read, under
-/// a name that two logs in one process may share.
-pub(super) fn recover_apart(engine: &Engine, dir: &Path) -> Result<Recovered, StorageError> {
-    let read = std::thread::scope(|scope| scope.spawn(|| recover(engine, dir)).join());
+/// a name that two logs in one process may share. `witnessed` is the number of a write that was synced.
+pub(super) fn recover_apart(engine: &Engine, dir: &Path, witnessed: u64) -> Result<Recovered, StorageError> {
+    let read = std::thread::scope(|scope| scope.spawn(|| recover(engine, dir, witnessed)).join());
     read.unwrap_or_else(|_| Err(StorageError::damaged("read the Raft log in", dir, CONTRADICTION)))
 }
 
-fn recover(engine: &Engine, dir: &Path) -> Result<Recovered, StorageError> {
+fn recover(engine: &Engine, dir: &Path, witnessed: u64) -> Result<Recovered, StorageError> {
     const WHAT: &str = "read the Raft log in";
     let told = |error| engine_error(WHAT, dir, error);
     let base = read_base(engine, dir)?;
@@ -28,10 +30,12 @@ fn recover(engine: &Engine, dir: &Path) -> Result<Recovered, StorageError> {
         conf_state: engine.get_message(REGION, CONF_STATE).map_err(told)?.unwrap_or_default(),
         base,
         entries: Vec::new(),
+        has_lost_writes: last_write(engine) < witnessed,
     };
     let unread = read_entries(engine, base, &mut recovered.entries).err();
     if let Some(error) = unread {
-        if !is_after_what_was_synced(engine, &error, recovered.last_index()) {
+        let is_all_synced = witnessed > 0 && last_write(engine) <= witnessed;
+        if is_all_synced || !is_after_what_was_synced(engine, &error, recovered.last_index()) {
             return Err(told(error));
         }
         // This node never acknowledged the lost entries, so it does not matter whether other nodes have committed them.
@@ -48,8 +52,8 @@ fn recover(engine: &Engine, dir: &Path) -> Result<Recovered, StorageError> {
 
 /// Whether the unreadable entries after this one were never acknowledged as synced.
 fn is_after_what_was_synced(engine: &Engine, error: &raft_engine::Error, last: u64) -> bool {
-    let synced = engine.get(REGION, SYNCED).and_then(|value| value.try_into().ok()).map(u64::from_le_bytes);
-    matches!(error, raft_engine::Error::Corruption(_)) && synced.is_some_and(|synced| synced <= last)
+    matches!(error, raft_engine::Error::Corruption(_))
+        && get_word(engine, REGION, SYNCED).is_some_and(|synced| synced <= last)
 }
 
 /// Makes the engine forget everything after the entries in `kept`.

@@ -42,6 +42,14 @@ fn copy(dir: &Path) -> TempDir {
     to
 }
 
+/// Copies the folder as a power cut leaves it during the last write: with these bytes at this offset of the log's newest
+/// file, and before the witness has reached the disk.
+fn torn_with(dir: &Path, bytes: &[u8], at: usize) -> TempDir {
+    let to = copy_with(dir, bytes, at);
+    fs::write(to.path().join(witness::FILE), []).unwrap();
+    to
+}
+
 /// Copies the folder, with these bytes at this offset of the log's newest file.
 fn copy_with(dir: &Path, bytes: &[u8], at: usize) -> TempDir {
     let to = copy(dir);
@@ -182,7 +190,7 @@ fn a_tail_torn_at_any_byte_costs_only_the_last_write() {
     for cut in first..=last {
         let torn = copy_with(before.path(), &after[first..cut], first);
         let (log, recovered) = open(torn.path());
-        assert_eq!(indexes(&recovered), [1, 2, 3], "cut at {cut}");
+        assert_eq!((indexes(&recovered), recovered.has_lost_writes), (vec![1, 2, 3], false), "cut at {cut}");
         log.append(&entries(4..=4, 2), true).unwrap();
         drop(log);
         assert_eq!(indexes(&open(torn.path()).1), [1, 2, 3, 4], "cut at {cut}");
@@ -206,7 +214,7 @@ fn a_tail_of_which_a_page_is_missing_is_cut_too() {
     let pages: Vec<usize> = pages.into_iter().filter(differs).collect();
     assert!(pages.len() >= 6, "{pages:?}");
     for missing in pages {
-        let torn = copy_with(dir.path(), &old[missing..missing + PAGE], missing);
+        let torn = torn_with(dir.path(), &old[missing..missing + PAGE], missing);
         let (log, recovered) = open(torn.path());
         assert_eq!(indexes(&recovered), [1, 2, 3], "without page {missing}");
         log.append(&entries(4..=4, 3), true).unwrap();
@@ -233,7 +241,7 @@ fn a_torn_write_before_a_whole_one_costs_its_entries_and_what_follows_them() {
     let pages: Vec<usize> = (0..after.len() / PAGE).map(|page| page * PAGE).filter(|at| differs(*at, &after)).collect();
     let within = &pages[1..pages.len() - 1];
     assert!(within.len() >= 4, "{pages:?}");
-    let without = |page: usize| copy_with(dir.path(), &before[page..page + PAGE], page);
+    let without = |page: usize| torn_with(dir.path(), &before[page..page + PAGE], page);
     for page in within {
         let torn = without(*page);
         let (log, recovered) = open(torn.path());
@@ -278,6 +286,42 @@ fn damage_to_the_last_acknowledged_entry_is_reported() {
     }
 }
 
+/// The engine takes most of these for the end of the log, like a torn write.
+#[test]
+fn no_flipped_bit_in_the_newest_file_costs_a_synced_write_unnoticed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (log, _) = open(dir.path());
+    let vote = LogWrite { hard_state: Some(hard_state(2, 0)), ..LogWrite::default() };
+    for (write, sync) in
+        [(entries(1..=1, 1), true), (vote, true), (entries(2..=2, 2), false), (entries(3..=3, 2), true)]
+    {
+        log.append(&write, sync).unwrap();
+    }
+    let whole = open(copy(dir.path()).path()).1;
+    let bytes = fs::read(newest_file(dir.path())).unwrap();
+    let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+    for at in (0..=end).step_by(3) {
+        let flipped = copy_with(dir.path(), &[bytes[at] ^ 1], at);
+        for start in 0..2 {
+            match RaftLog::open_with_files_of(flipped.path(), SMALL_FILE) {
+                Ok((_, found)) => assert!(found.has_lost_writes || found == whole, "byte {at}, start {start}"),
+                Err(error) => assert!(error.is_damage(), "byte {at}: {error}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_damaged_witness_accuses_nobody() {
+    let dir = tempfile::tempdir().unwrap();
+    open(dir.path()).0.append(&entries(1..=3, 1), true).unwrap();
+    let path = dir.path().join(witness::FILE);
+    let mut record = fs::read(&path).unwrap();
+    record[1] ^= 1;
+    fs::write(&path, record).unwrap();
+    assert!(!open(dir.path()).1.has_lost_writes);
+}
+
 /// Nothing is left of the log but its base, and the vote.
 #[test]
 fn a_torn_write_after_the_base_leaves_the_base() {
@@ -289,7 +333,7 @@ fn a_torn_write_after_the_base_leaves_the_base() {
     log.append(&LogWrite { entries: vec![long], ..LogWrite::default() }, false).unwrap();
     log.append(&entries(9..=9, 4), true).unwrap();
     drop(log);
-    let dir = copy_with(dir.path(), &[0; PAGE], 2 * PAGE);
+    let dir = torn_with(dir.path(), &[0; PAGE], 2 * PAGE);
     for _ in 0..2 {
         let (log, recovered) = open(dir.path());
         assert_eq!((recovered.base, &recovered.hard_state), (mark(7, 3), &hard_state(3, 7)));

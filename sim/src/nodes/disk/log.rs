@@ -87,6 +87,15 @@ impl Log {
         }
     }
 
+    /// Drops any number of the last entries and the vote, although they were synced.
+    pub(super) fn lose_end(&mut self, rng: &mut Rng) {
+        self.kept.entries.truncate(rng.below(self.kept.entries.len() + 1));
+        let (last, term) = (self.last(), self.kept.entries.last().map_or(self.start().1, |entry| entry.term));
+        if let Some(hard_state) = &mut self.kept.hard_state {
+            (hard_state.term, hard_state.vote, hard_state.commit) = (term, 0, hard_state.commit.min(last));
+        }
+    }
+
     /// Simulates a power loss: some of the writes under way survive. Returns what happened to the others, for the
     /// statistics.
     pub(super) fn crash(&mut self, rng: &mut Rng) -> Vec<&'static str> {

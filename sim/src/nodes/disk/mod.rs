@@ -104,6 +104,12 @@ impl Disk {
         *self = Disk { slices: self.slices.found_anew(), ..Disk::default() };
     }
 
+    /// Simulates a start that finds the last writes of the log missing, and gives up the node's vote.
+    pub(crate) fn lose_end_of_log(&mut self, rng: &mut Rng) {
+        self.log.lose_end(rng);
+        self.member = false;
+    }
+
     /// Writes and syncs everything, as a process does that ends in good order.
     pub(crate) fn flush(&mut self) {
         self.slices.flush();

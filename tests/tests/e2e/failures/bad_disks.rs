@@ -124,8 +124,9 @@ fn damage_that_nobody_reads_is_found_and_repaired() {
 /// An idle node brings its state to the disk within this time.
 const CHECKPOINT: Duration = Duration::from_secs(7);
 
-/// Damages the log or the state of a node while it is down. The node must say so, come back with everything, and serve.
-fn damaged_while_down(damage: impl FnOnce(&Path), must_say: &str) {
+/// Damages the log or the state of a node that was killed after an idle time. The node must say so, come back with
+/// everything, and serve.
+fn damaged_while_down(idle: Duration, damage: impl FnOnce(&Path), must_say: &str) {
     let mut cluster = Cluster::start();
     let lines = "for n in $(seq 60); do echo $n > $n; done; mkdir d; mv 7 d; rm 8; head -c 200000 /dev/zero > large";
     let all = "ls | sort | md5sum; cat $(ls -p | grep -v /) d/7 | md5sum";
@@ -134,8 +135,9 @@ fn damaged_while_down(damage: impl FnOnce(&Path), must_say: &str) {
     sh(mount.dir(), "echo back > back");
     let before = sh(mount.dir(), all);
     let victim = cluster.follower();
-    // The node needs time for a checkpoint of its state: only with that can it know how far the log went.
-    std::thread::sleep(CHECKPOINT);
+    mount.sync();
+    cluster.wait_caught_up_in_log(victim, Duration::from_secs(30));
+    std::thread::sleep(idle);
     cluster.kill(victim);
     damage(cluster.data(victim));
     cluster.restart(victim);
@@ -167,7 +169,7 @@ fn a_damaged_tail_of_the_log_is_told_and_filled_again() {
         let (path, end) = log_end(node);
         (1..40).for_each(|step| flip(&path, end - 50 * step));
     };
-    damaged_while_down(damage, "votes again when it has caught up");
+    damaged_while_down(Duration::ZERO, damage, "has lost or damaged the last writes to the log");
 }
 
 #[test]
@@ -176,7 +178,29 @@ fn a_log_that_was_cut_short_is_told_and_filled_again() {
         let (path, end) = log_end(node);
         File::options().write(true).open(path).unwrap().set_len(end / 2).unwrap();
     };
-    damaged_while_down(damage, "votes again when it has caught up");
+    damaged_while_down(CHECKPOINT, damage, "after the state, and this node votes again");
+}
+
+#[test]
+fn a_majority_whose_logs_have_lost_their_end_waits_for_an_operator() {
+    let mut cluster = Cluster::start();
+    sh(cluster.mount().dir(), "echo kept > file; sync file");
+    for id in cluster.ids() {
+        cluster.wait_caught_up_in_log(id, Duration::from_secs(30));
+    }
+    cluster.kill_all();
+    for id in [1, 2] {
+        let (path, end) = log_end(cluster.data(id));
+        (1..40).for_each(|step| flip(&path, end - 10 * step));
+        cluster.restart(id);
+        assert!(cluster.process(id).said().contains("Lost majority") && !cluster.state(id).unwrap().votes);
+        cluster.kill(id);
+    }
+    // With two such votes, the damaged nodes could elect one of themselves.
+    std::fs::write(cluster.data(1).join("vote-anyway"), "").unwrap();
+    cluster.start_all();
+    assert_eq!(sh(cluster.mount().dir(), "cat file; touch more"), "kept\n");
+    cluster.assert_sound();
 }
 
 /// A torn write was never acknowledged, so nobody has to do anything about it. If more is missing, the node says so itself, as above.
@@ -210,7 +234,7 @@ fn a_damaged_state_is_told_and_fetched_again() {
         let size = path.metadata().unwrap().len();
         (0..size / 512).for_each(|step| flip(&path, step * 512 + 17));
     };
-    damaged_while_down(damage, "fetches everything from the others");
+    damaged_while_down(CHECKPOINT, damage, "fetches everything from the others");
 }
 
 #[test]
@@ -220,7 +244,7 @@ fn a_state_that_was_cut_short_is_told_and_fetched_again() {
         let size = path.metadata().unwrap().len();
         File::options().write(true).open(path).unwrap().set_len(size / 3).unwrap();
     };
-    damaged_while_down(damage, "fetches everything from the others");
+    damaged_while_down(CHECKPOINT, damage, "fetches everything from the others");
 }
 
 /// Flips one bit of one file, or cuts the file off somewhere. The seed decides which.

@@ -1,9 +1,11 @@
 //! Disks without room.
 
-use baton_node::storage::{LogWrite, RaftLog};
+use baton_core::types::{SessionId, SliceId};
+use baton_node::storage::{LogWrite, RaftLog, SliceStore};
+use baton_proto::Summed;
 use baton_tests::harness::load::{assert_kept, longest_gap, under_load};
 use baton_tests::harness::{
-    Cluster, Mount, Place, SmallDisk, eventually, folder, ran_alone, random, sh, sized, try_sh, with_baton,
+    Cluster, Mount, Place, SmallDisk, ThinDisk, eventually, folder, ran_alone, random, sh, sized, try_sh, with_baton,
 };
 use raft::eraftpb::Entry;
 use std::time::Duration;
@@ -222,4 +224,32 @@ fn a_log_without_room_is_the_log_it_was() {
     assert!(next > 100, "{next} entries");
     assert_eq!(found.entries.len() as u64, next);
     assert!(found.entries.iter().zip(1..).all(|(entry, index)| *entry == write(index).entries[0]));
+}
+
+/// After a failed sync, the page cache shows the unwritten bytes until the machine is restarted.
+#[test]
+fn an_entry_whose_sync_has_failed_is_not_in_the_log_after_a_restart() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let write = |index: u64| {
+        let data = random(index, 1 << 20).into();
+        LogWrite { entries: vec![Entry { index, term: 1, data, ..Entry::default() }], ..LogWrite::default() }
+    };
+    let (log, _) = RaftLog::open(disk.path()).unwrap();
+    log.append(&write(1), true).unwrap();
+    disk.while_full(|| log.append(&write(2), true).unwrap_err());
+    drop(log);
+    let (_log, found) = RaftLog::open(disk.path()).unwrap();
+    assert_eq!((found.last_index(), found.has_lost_writes), (1, false));
+}
+
+/// The mount sends the slice again, and a store that has it would acknowledge it at once.
+#[test]
+fn a_slice_whose_sync_has_failed_is_not_in_the_store_after_a_restart() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let id = |number| SliceId { session: SessionId(1), number };
+    let data = |number| Summed::new(random(number, 50_000).into());
+    let (store, _) = SliceStore::open(disk.path()).unwrap();
+    store.put(id(1), &data(1)).unwrap();
+    disk.while_full(move || store.put(id(2), &data(2)).unwrap_err());
+    assert_eq!(SliceStore::open(disk.path()).unwrap().0.ids(), [id(1)]);
 }
