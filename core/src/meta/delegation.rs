@@ -31,7 +31,7 @@ use std::sync::Arc;
 /// Changes of the records that a holder keeps. An inode comes before its names and its locks.
 pub type Records = Vec<(Key, Option<Value>)>;
 
-pub(super) fn encode(records: &Records) -> Run<Bytes> {
+pub(crate) fn encode(records: &Records) -> Run<Bytes> {
     postcard::to_extend(records, Vec::new()).map(Bytes::from).map_err(|_| damaged())
 }
 

@@ -44,7 +44,7 @@ mod store;
 mod touched;
 mod txn;
 mod value;
-mod xattr;
+pub(crate) mod xattr;
 
 #[cfg(test)]
 pub(crate) mod testing;

@@ -12,7 +12,7 @@ use crate::types::{Cred, Errno, Ino, Kind, XattrName};
 use bytes::Bytes;
 
 /// The attribute that gives a program capabilities.
-pub(super) const CAPABILITY: &[u8] = b"security.capability";
+pub(crate) const CAPABILITY: &[u8] = b"security.capability";
 
 pub(super) fn may_read(inode: &Inode, name: &XattrName, cred: &Cred) -> Run<()> {
     if name.is_in("system.") {
@@ -70,6 +70,11 @@ pub(super) fn visible(names: Bytes, cred: &Cred) -> Bytes {
 /// Splits a list into its names, each with its zero byte.
 fn each(names: &[u8]) -> impl Iterator<Item = &[u8]> {
     names.split_inclusive(|byte| *byte == 0)
+}
+
+/// Whether a list has this name.
+pub(crate) fn is_listed(names: &[u8], name: &XattrName) -> bool {
+    names.split(|byte| *byte == 0).any(|listed| listed == name.as_bytes())
 }
 
 fn carries_user(inode: &Inode) -> bool {

@@ -54,6 +54,7 @@ mod session;
 mod tick;
 mod told;
 mod under_way;
+mod xattrs;
 
 pub use call::{Call, CallId, Done, Handle};
 pub use io::{Caching, Config, Durable, Input, Output, Patience, SliceFault, SlicePart, Slow, Stats};

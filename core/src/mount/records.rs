@@ -1,10 +1,11 @@
 //! The records of the objects that are delegated to this mount: their inodes, their locks, all names of the
-//! directories, and the [allocated ranges](super::allocation) of files.
+//! directories, the [allocated ranges](super::allocation) of files, and the names of [extended attributes](super::xattrs).
 //!
-//! These records are the truth, and the nodes' state follows them. They have neither the bytes of files nor
-//! extended attributes: the mount reads those from a node, when the journal has brought them there.
+//! These records are the truth, and the nodes' state follows them. They have neither the bytes of files nor the values
+//! of extended attributes: the mount reads those from a node, when the journal has brought them there.
 
 use super::allocation::{Allocation, is_dense};
+use super::xattrs::Xattrs;
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;
 use crate::meta::{Entry, Fault, Inode, Key, Op, Store, Value};
@@ -50,6 +51,7 @@ pub(super) struct Delegated {
     is_new: bool,
     /// The locks, while the mount decides about them: they are all its own, and no request waits.
     locks: Option<FileLocks>,
+    xattrs: Xattrs,
     entries: BTreeMap<Name, Entry>,
     listing: BTreeMap<Reverse<Cookie>, Name>,
 }
@@ -181,7 +183,12 @@ impl Records {
         self.sparse.remove(&ino).inspect(|known| self.ranges -= known.count())
     }
 
-    /// Keeps the changes of inodes, names and locks. An inode comes first.
+    /// Notes that the nodes have written to a file.
+    pub(super) fn was_written(&mut self, ino: Ino) {
+        self.objects.entry(ino).and_modify(|object| object.xattrs.were_written());
+    }
+
+    /// Keeps the changes of inodes, names, locks and the lists of extended attributes. An inode comes first.
     pub(super) fn keep(&mut self, changes: impl IntoIterator<Item = (Key, Option<Value>)>, now: u64) {
         for change in changes {
             match change {
@@ -190,6 +197,9 @@ impl Records {
                 (Key::Entry(dir, name), None) => self.keep_name(dir, name, None),
                 (Key::Locks(ino), Some(Value::Locks(locks))) => self.keep_locks(ino, locks, now),
                 (Key::Locks(ino), None) => self.keep_locks(ino, FileLocks::default(), now),
+                (Key::XattrNames(ino), Some(Value::XattrNames(names))) => {
+                    self.objects.entry(ino).and_modify(|object| object.xattrs = Xattrs::of(names));
+                }
                 _ => {}
             }
         }
@@ -197,10 +207,13 @@ impl Records {
 
     fn keep_inode(&mut self, ino: Ino, inode: Inode, used: u64) {
         if let Some(object) = self.objects.get_mut(&ino) {
+            if object.inode.xattr_names != inode.xattr_names {
+                object.xattrs = Xattrs::Unknown;
+            }
             (object.inode, object.used) = (inode, used);
         } else {
-            let (entries, listing) = Default::default();
-            self.objects.insert(ino, Box::new(Delegated { inode, used, is_new: false, locks: None, entries, listing }));
+            let (is_new, locks, xattrs, entries, listing) = Default::default();
+            self.objects.insert(ino, Box::new(Delegated { inode, used, is_new, locks, xattrs, entries, listing }));
         }
     }
 
@@ -274,7 +287,13 @@ impl Store for Records {
             Key::Inode(ino) => self.usable(*ino).map(|object| Some(Value::Inode(object.inode.clone()))),
             Key::Entry(dir, name) => self.usable(*dir).map(|dir| dir.entries.get(name).copied().map(Value::Entry)),
             Key::Locks(ino) => self.usable(*ino).and_then(|object| object.locks.clone()).map(Value::Locks).map(Some),
-            Key::Xattr(ino, _) => self.usable(*ino).filter(|object| object.inode.xattr_names == 0).map(|_| None),
+            Key::XattrNames(ino) => {
+                self.usable(*ino).and_then(|object| object.xattrs.names().cloned()).map(Value::XattrNames).map(Some)
+            }
+            Key::Xattr(ino, name) => self
+                .usable(*ino)
+                .filter(|object| object.inode.xattr_names == 0 || object.xattrs.lack(name))
+                .map(|_| None),
             _ => None,
         };
         known.ok_or_else(|| Fault::Key(key.clone()))

@@ -57,8 +57,9 @@ fn owner_of(client: u64, kind: LockKind) -> u64 {
     2 * client + u64::from(kind != LockKind::Process)
 }
 
+/// Returns the only attribute's name. It is as long as that of the capabilities, so that writes have to look for these.
 fn xattr() -> XattrName {
-    XattrName::new(b"user.sim").expect("short and plain")
+    XattrName::new(b"user.simulated.data").expect("short and plain")
 }
 
 const SET_NOTHING: SetAttr =

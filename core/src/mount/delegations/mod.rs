@@ -208,7 +208,12 @@ impl Delegations {
     /// cannot be read: the mount then no longer knows the state of its objects.
     pub(super) fn replied(&mut self, op: &Op, mut reply: Reply, now: u64) -> Option<Reply> {
         if let Reply::Done(Answer::Records { answer, records }) = reply {
-            self.records.keep(delegation::decode(&records)?, now);
+            let records = delegation::decode(&records)?;
+            let has_written = matches!(*answer, Answer::Written { .. }) && !records.is_empty();
+            self.records.keep(records, now);
+            if let (true, Op::Write(write)) = (has_written, op.plain()) {
+                self.records.was_written(write.ino);
+            }
             reply = Reply::Done(*answer);
         }
         if let Op::Forward(forward) = op {

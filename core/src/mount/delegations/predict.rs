@@ -144,9 +144,13 @@ impl Store for State<'_> {
 mod tests {
     use super::*;
     use crate::limits::EXTENTS_AT_ONCE;
+    use crate::meta::delegation::{self, kept_with};
     use crate::meta::locks::{FileLocks, LockKind};
-    use crate::meta::ops::{Fallocate, FallocateHow, Link, Lock, SetAttr, Unlock};
+    use crate::meta::ops::*;
     use crate::meta::testing::{SET_NOTHING, World, name};
+    use crate::mount::delegations::Delegations;
+    use crate::session::Reply;
+    use crate::types::XattrName;
     use proptest::prelude::*;
 
     const FILE: Ino = Ino(2);
@@ -206,6 +210,66 @@ mod tests {
                 world.run(&Cred::ROOT, op).unwrap();
                 let sizes = |file: &Inode| (file.size, file.allocated, file.content);
                 prop_assert_eq!(records.inode(FILE).map(sizes), Some(sizes(&world.inode(FILE))));
+            }
+        }
+    }
+
+    fn set_xattr(name: &str) -> Op {
+        let name = XattrName::new(name.as_bytes()).unwrap();
+        SetXattr { ino: FILE, name, value: "value".into(), how: XattrHow::Either }.into()
+    }
+
+    /// Has the holder decide an operation, or else forward it. The state runs it either way. Returns whether the holder
+    /// has decided it.
+    fn decide_or_forward(world: &mut World, holder: &mut Delegations, op: Op) -> bool {
+        let is_decided = decide(&mut holder.records, op.clone()).is_some();
+        let before = world.store.clone();
+        let outcome = world.run(&Cred::ROOT, op.clone());
+        assert!(outcome.is_ok() || !is_decided, "{outcome:?}");
+        if let (Ok(answer), false) = (outcome, is_decided) {
+            let changed = world.store.0.iter().filter(|(key, new)| kept_with(key).is_some() && before.0[key] != **new);
+            let records = delegation::encode(&changed.map(|(key, new)| (key.clone(), Some(new.clone()))).collect());
+            let reply = Reply::Done(Answer::Records { answer: Box::new(answer), records: records.unwrap() });
+            let forward = Forward { op: Box::new(op), made: None, held: vec![FILE], found: Vec::new() };
+            holder.replied(&forward.into(), reply, 0);
+        }
+        is_decided
+    }
+
+    #[test]
+    fn extended_attributes_hold_up_one_write_at_most() {
+        let (mut world, records) = empty();
+        let mut holder = Delegations { records, ..Delegations::default() };
+        let ops = [set_xattr("user.xdg.origin.url"), set_xattr("user.mime_type"), write(0, 1), truncate(0)];
+        assert_eq!(ops.map(|op| decide_or_forward(&mut world, &mut holder, op)), [true; 4]);
+
+        let mut next = Delegations::default();
+        fetch(&world, &mut next.records);
+        let ops = [write(0, 1), write(1, 1), truncate(0)];
+        assert_eq!(ops.map(|op| decide_or_forward(&mut world, &mut next, op)), [false, true, true]);
+    }
+
+    proptest! {
+        #[test]
+        fn a_holder_knows_no_other_extended_attributes_than_the_state(steps in prop::collection::vec((0..4, 0..3usize), 1..30)) {
+            // All have the same length.
+            let names = ["security.capability", "user.xdg.origin.url", "user.xdg.origin.uri"];
+            let xattrs = names.map(|name| XattrName::new(name.as_bytes()).unwrap());
+            let (mut world, records) = empty();
+            let mut holder = Delegations { records, ..Delegations::default() };
+            for (what, which) in steps {
+                let op = match what {
+                    0 => write(0, which as u64),
+                    1 => RemoveXattr { ino: FILE, name: xattrs[which].clone() }.into(),
+                    _ => set_xattr(names[which]),
+                };
+                decide_or_forward(&mut world, &mut holder, op);
+                prop_assert_eq!(holder.records.inode(FILE).unwrap().xattr_names, world.inode(FILE).xattr_names);
+                for key in xattrs.iter().map(|name| Key::Xattr(FILE, name.clone())).chain([Key::XattrNames(FILE)]) {
+                    if let Ok(known) = holder.records.get(&key) {
+                        prop_assert_eq!(known, world.store.get(&key).unwrap());
+                    }
+                }
             }
         }
     }
