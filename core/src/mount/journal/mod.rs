@@ -40,7 +40,7 @@ pub(super) struct Journal {
     due: u64,
     applied: u64,
     pace: Pace,
-    /// The data of the writes that were made ahead and are not applied yet.
+    /// The data of the writes and extended attributes that were made ahead and are not applied yet.
     bytes: usize,
     /// The position of each object's last change.
     changed: BTreeMap<Ino, u64>,
@@ -100,7 +100,9 @@ impl Journal {
                 self.open = Some(open);
             }
         } else {
-            self.append(JOURNAL, cred, replay.into(), 0);
+            let bytes = if let Op::SetXattr(set) = &*replay.op { set.value.len() } else { 0 };
+            self.bytes += bytes;
+            self.append(JOURNAL, cred, replay.into(), bytes);
         }
         self.changed.extend(inos.map(|ino| (ino, self.last)));
     }

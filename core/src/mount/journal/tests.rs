@@ -1,18 +1,19 @@
 use super::pace::PAUSE_MIN_US;
 use super::*;
-use crate::meta::ops::Reserve;
-use crate::types::{SessionId, Stamp};
+use crate::limits::XATTR_VALUE_MAX;
+use crate::meta::ops::{Reserve, SetXattr, XattrHow};
+use crate::types::{SessionId, Stamp, XattrName};
 
 const SLICE: SliceId = SliceId { session: SessionId(1), number: 1 };
 
 fn write(journal: &mut Journal, ino: u64, offset: u64, len: usize) {
     let (ino, at, data) = (Ino(ino), WriteAt::Offset(offset), WriteData::Inline(vec![1; len].into()));
-    let op = Box::new(Write { ino, at, data, kill_suid: false }.into());
-    journal.record(
-        Cred::ROOT,
-        Replay { op, stamp: Stamp::default(), made: None, merged: 0, outcome: 0 },
-        [ino].into_iter(),
-    );
+    record(journal, ino, Write { ino, at, data, kill_suid: false });
+}
+
+fn record(journal: &mut Journal, ino: Ino, op: impl Into<Op>) {
+    let replay = Replay { op: Box::new(op.into()), stamp: Stamp::default(), made: None, merged: 0, outcome: 0 };
+    journal.record(Cred::ROOT, replay, [ino].into_iter());
 }
 
 /// Sends everything that is ready. Returns the number of inline bytes in each command.
@@ -53,6 +54,17 @@ fn nothing_overtakes_a_long_write_and_its_bytes_go_inline_if_no_node_takes_a_sli
         journal.uploaded(SLICE, outcome, 4_000_000);
         assert_eq!(send(&mut journal, 4_000_000), [inline, 0]);
     }
+}
+
+#[test]
+fn extended_attributes_count_towards_the_bytes() {
+    let (mut journal, ino, name) = (Journal::default(), Ino(2), XattrName::new(b"user.a").unwrap());
+    let set = SetXattr { ino, name, value: vec![1; XATTR_VALUE_MAX].into(), how: XattrHow::Either };
+    (0..JOURNAL_BYTES_MAX / XATTR_VALUE_MAX).for_each(|_| record(&mut journal, ino, set.clone()));
+    assert!(journal.is_full());
+    send(&mut journal, 0);
+    journal.replied(1);
+    assert!(!journal.is_full());
 }
 
 #[test]
