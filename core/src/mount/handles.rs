@@ -14,9 +14,18 @@ pub(super) struct Opened {
     pub(super) cached: bool,
 }
 
+/// The numbers of an object's handles: all of them, those for writing, and those whose reads the kernel may keep.
+#[derive(Default)]
+struct Counts {
+    open: usize,
+    write: usize,
+    cached: usize,
+}
+
 #[derive(Default)]
 pub(super) struct Handles {
     opened: BTreeMap<Handle, Opened>,
+    counts: BTreeMap<Ino, Counts>,
     last: u64,
     /// Questions of the leader about orphans, each with the last call that began before it came.
     questions: Vec<(u64, Vec<Ino>, CallId)>,
@@ -31,13 +40,25 @@ impl Handles {
                 self.last += 1;
                 let handle = Handle(self.last);
                 self.opened.insert(handle, Opened { ino: attr.ino, write, cached });
+                let counts = self.counts.entry(attr.ino).or_default();
+                counts.open += 1;
+                counts.write += usize::from(write);
+                counts.cached += usize::from(cached);
                 Done::Opened { handle, attr }
             }
         }
     }
 
     pub(super) fn close(&mut self, handle: Handle) -> Option<Opened> {
-        self.opened.remove(&handle)
+        let opened = self.opened.remove(&handle)?;
+        let counts = self.counts.get_mut(&opened.ino)?;
+        counts.open -= 1;
+        counts.write -= usize::from(opened.write);
+        counts.cached -= usize::from(opened.cached);
+        if counts.open == 0 {
+            self.counts.remove(&opened.ino);
+        }
+        Some(opened)
     }
 
     /// Returns the file that is open for writing under this handle.
@@ -49,31 +70,27 @@ impl Handles {
         self.opened.len()
     }
 
-    fn any(&self, ino: Ino, is: impl Fn(&Opened) -> bool) -> bool {
-        self.opened.values().rev().any(|opened| opened.ino == ino && is(opened))
-    }
-
     /// Whether a program has this object open.
     pub(super) fn have(&self, ino: Ino) -> bool {
-        self.any(ino, |_| true)
+        self.counts.contains_key(&ino)
     }
 
     /// Whether a program has a file open for writing.
     pub(super) fn write(&self, ino: Ino) -> bool {
-        self.any(ino, |opened| opened.write)
+        self.counts.get(&ino).is_some_and(|counts| counts.write > 0)
     }
 
     /// Whether a program has a file open whose `read` shows the kernel's pages.
     pub(super) fn show_pages(&self, ino: Ino) -> bool {
-        self.any(ino, |opened| opened.cached)
+        self.counts.get(&ino).is_some_and(|counts| counts.cached > 0)
     }
 
     pub(super) fn showing_pages(&self) -> BTreeSet<Ino> {
-        self.opened.values().filter(|opened| opened.cached).map(|opened| opened.ino).collect()
+        self.counts.iter().filter(|(_, counts)| counts.cached > 0).map(|(ino, _)| *ino).collect()
     }
 
     pub(super) fn inos(&self) -> BTreeSet<Ino> {
-        self.opened.values().map(|opened| opened.ino).collect()
+        self.counts.keys().copied().collect()
     }
 }
 
@@ -95,13 +112,12 @@ impl Handles {
         if self.questions.is_empty() {
             return Vec::new();
         }
-        let open = self.inos();
         let is_early = |(_, _, last): &(u64, Vec<Ino>, CallId)| oldest_open.is_some_and(|open| open <= *last);
         let (waiting, ready) = std::mem::take(&mut self.questions).into_iter().partition(is_early);
         self.questions = waiting;
         let answer = |(round, inos, _): (u64, Vec<Ino>, CallId)| ToNode::Holds {
             round,
-            inos: inos.into_iter().filter(|ino| open.contains(ino) || has_changes(*ino)).collect(),
+            inos: inos.into_iter().filter(|ino| self.have(*ino) || has_changes(*ino)).collect(),
         };
         ready.into_iter().map(answer).collect()
     }

@@ -8,7 +8,6 @@ use crate::mount::handles::Handles;
 use crate::mount::io::Durable;
 use crate::mount::records::Delegated;
 use crate::types::{Ino, Kind};
-use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 /// The time after which an unused object is returned: as a rule, if it is closed and has no name, and with the recall
@@ -79,10 +78,9 @@ impl Delegations {
         self.swept = now;
         self.habits.sweep(now);
         self.let_go(|object| object.used + UNUSED_US <= now);
-        let open = LazyCell::new(|| handles.inos());
         let orphans =
             self.records.iter().filter(|(_, object)| object.inode.nlink == 0 && object.used + UNLINKED_US <= now);
-        self.leaving.extend(orphans.map(|(ino, _)| ino).filter(|ino| !open.contains(ino)));
+        self.leaving.extend(orphans.map(|(ino, _)| ino).filter(|ino| !handles.have(*ino)));
         if self.records.names_fill(6) {
             self.let_go(|object| object.inode.kind == Kind::Directory && object.used + CROWDED_US <= now);
         }
