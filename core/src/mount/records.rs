@@ -89,6 +89,11 @@ impl Records {
         self.names > self.names_max() / 8 * eighths
     }
 
+    /// Returns the directory with the most names.
+    pub(super) fn largest(&self) -> Option<Ino> {
+        self.objects.iter().max_by_key(|(_, object)| object.entries.len()).map(|(ino, _)| *ino)
+    }
+
     pub(super) fn have_room_for(&self, names: usize) -> bool {
         self.names + names < self.names_max()
     }

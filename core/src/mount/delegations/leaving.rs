@@ -84,6 +84,10 @@ impl Delegations {
         if self.records.names_fill(6) {
             self.let_go(|object| object.inode.kind == Kind::Directory && object.used + CROWDED_US <= now);
         }
+        // A directory that a program keeps filling is never unused.
+        if let Some(dir) = self.records.names_fill(8).then(|| self.records.largest()).flatten() {
+            self.give_up(dir, now);
+        }
         if self.records.objects_fill(6) {
             let mut used: Vec<u64> = self.records.iter().map(|(_, object)| object.used).collect();
             let old = *used.select_nth_unstable(self.records.count() / 4).1;
@@ -147,10 +151,28 @@ impl Delegations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::testing::World;
-    use crate::meta::{Key, Store, Value};
+    use crate::limits::DELEGATED_NAMES_MIN;
+    use crate::meta::testing::{World, name};
+    use crate::meta::{Entry, Key, Store, Value};
     use crate::mount::delegations::Report;
-    use crate::types::Cred;
+    use crate::types::{Cookie, Cred};
+
+    #[test]
+    fn a_directory_in_use_is_returned_when_its_names_outgrow_their_room() {
+        let (mut world, mut delegations) = (World::new(), Delegations::default());
+        let dirs = ["small", "large"].map(|dir| world.dir_of(&Cred::ROOT, Ino::ROOT, dir, 0o755));
+        let mut leaving_with = |cookies: std::ops::Range<usize>, now| {
+            delegations.records.keep(dirs.map(|dir| (Key::Inode(dir), Some(Value::Inode(world.inode(dir))))), now);
+            for cookie in cookies {
+                let entry = Entry { ino: Ino(9), kind: Kind::File, cookie: Cookie(cookie as u64) };
+                delegations.records.keep_name(dirs[1], name(&cookie.to_string()), Some(entry));
+            }
+            delegations.sweep(&Handles::default(), now);
+            delegations.ready_to_leave(now)
+        };
+        assert_eq!(leaving_with(0..DELEGATED_NAMES_MIN, SWEEP_US), []);
+        assert_eq!(leaving_with(DELEGATED_NAMES_MIN..DELEGATED_NAMES_MIN + 1, 2 * SWEEP_US), [dirs[1]]);
+    }
 
     #[test]
     fn the_loss_of_a_temporary_file_is_not_reported_for_its_former_directory() {
