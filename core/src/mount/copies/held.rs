@@ -1,5 +1,6 @@
 //! The copy of one object: its records, and the kernel's knowledge that rests on them.
 
+use super::names::KnownNames;
 use super::page::Page;
 use crate::meta::{Entry, Inode, Key, Record, Value};
 use crate::types::{Ino, Object};
@@ -16,7 +17,7 @@ pub(crate) struct Held {
     bytes: usize,
     pub(crate) times: Times,
     /// For rights: the names by which the kernel may know their object.
-    pub(crate) names: Vec<Object>,
+    pub(crate) names: KnownNames,
     /// The kernel has no pages that are older than this copy.
     pub(crate) fresh: bool,
     pub(crate) origin: Origin,

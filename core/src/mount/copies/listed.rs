@@ -125,7 +125,9 @@ impl Listed {
         let [name, rights, whole] = file.objects(ino);
         let [mut of_name, mut of_rights, mut of_whole] = [file.name, file.name, file.whole].map(Held::with);
         of_name.keep(Record::Value(Key::Entry(file.place.0, file.place.1), entry), usize::MAX);
-        of_rights.names.extend((file.name.until > 0).then(|| name.clone()));
+        if file.name.until > 0 {
+            of_rights.names.note(&name, file.name.until, 0);
+        }
         of_whole.keep(Record::Value(Key::Inode(ino), Some(Value::Inode(file.inode))), usize::MAX);
         Some([(name, of_name), (rights, of_rights), (whole, of_whole)])
     }

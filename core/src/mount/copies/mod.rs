@@ -21,6 +21,7 @@ mod held;
 mod lease;
 mod listed;
 mod messages;
+mod names;
 mod page;
 
 pub(super) use held::{Held, Origin};

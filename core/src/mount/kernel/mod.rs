@@ -157,7 +157,7 @@ impl Kernel {
         if until <= mount.now {
             return false;
         }
-        let (not_before, names) = (held.times.sure_until, held.names);
+        let (not_before, names) = (held.times.sure_until, held.names.into_vec());
         let (reads, forgot, own_will) = (mount.programs.calls.last(), false, true);
         let leaving =
             Leaving { since, until, not_before, forgot, tell, tell_at, names: names.clone(), reads, pages, own_will };

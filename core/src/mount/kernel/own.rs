@@ -107,7 +107,7 @@ impl Kernel {
     /// waits for all.
     fn names_moved(&mut self, names: &[Object], found: &[Ino], until: u64, mount: &mut Context<'_>) {
         for ino in found {
-            names.iter().for_each(|name| owners::leads_to(mount.copies, name, *ino, until));
+            names.iter().for_each(|name| owners::leads_to(mount.copies, name, *ino, until, mount.now));
         }
         let mut waited_for = false;
         for leaving in self.leaving.values_mut().filter(|leaving| leaving.names.iter().any(|n| names.contains(n))) {

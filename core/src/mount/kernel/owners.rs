@@ -25,13 +25,13 @@ pub(super) fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: I
     }
     let until = copies.let_kernel_keep(entry, longest, now);
     if until > 0 {
-        leads_to(copies, entry, found, until);
+        leads_to(copies, entry, found, until, now);
     }
     until
 }
 
 /// Notes that the kernel may find this object by this name until then.
-pub(super) fn leads_to(copies: &mut Copies, entry: &Object, found: Ino, until: u64) {
+pub(super) fn leads_to(copies: &mut Copies, entry: &Object, found: Ino, until: u64, now: u64) {
     if copies.cache.is_listed(entry, found) {
         // The rights have the times of this name.
         return;
@@ -39,7 +39,5 @@ pub(super) fn leads_to(copies: &mut Copies, entry: &Object, found: Ino, until: u
     let known = copies.cache.times(entry).map_or(until, |times| times.until.max(until));
     let Some(rights) = copies.cache.get_mut(&Object::Rights(found)) else { return };
     rights.times.until = rights.times.until.max(known);
-    if !rights.names.contains(entry) {
-        rights.names.push(entry.clone());
-    }
+    rights.names.note(entry, known, now);
 }
