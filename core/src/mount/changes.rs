@@ -37,7 +37,7 @@ impl MountMachine {
             return self.finish(id, Err(Errno::EXDEV));
         }
         let used = self.delegations.used_by(&op, &self.copies);
-        if !self.may_change(&op, &used) {
+        if !self.may_change(id, &op, &used) {
             return self.park(id);
         }
         match self.delegations.predict((self.session.id(), &cred), &op, &self.handles, now) {
@@ -92,7 +92,7 @@ impl MountMachine {
     }
 
     /// Whether an operation may change the delegated ones among these objects now.
-    fn may_change(&mut self, op: &Op, used: &[Ino]) -> bool {
+    fn may_change(&mut self, id: CallId, op: &Op, used: &[Ino]) -> bool {
         let records = &self.delegations.records;
         if used.iter().any(|ino| records.is_busy(*ino)) {
             return false;
@@ -108,7 +108,7 @@ impl MountMachine {
                 return false;
             }
         }
-        self.with_kernel(|kernel, mount| held.iter().all(|ino| kernel.lets_change(op, *ino, mount)))
+        self.with_kernel(|kernel, mount| held.iter().all(|ino| kernel.lets_change((id, op), *ino, mount)))
     }
 
     fn change_ahead(&mut self, id: CallId, cred: Cred, Change { answer, replay, records }: Change, mut used: Vec<Ino>) {

@@ -118,6 +118,11 @@ impl Calls {
         self.running.range(..=up_to).any(|(_, running)| reads(&running.call))
     }
 
+    /// Whether the kernel is writing a mapped page of a file back, and that write has to go through the nodes.
+    pub(super) fn is_writing_back(&self, ino: Ino) -> bool {
+        self.iter().any(|(id, running)| running.call.writes_mapped() == Some(ino) && !self.parked.contains(&id))
+    }
+
     /// Returns the oldest call that may still open an object.
     pub(super) fn oldest_open(&self) -> Option<CallId> {
         self.iter().find(|(_, running)| running.call.opens()).map(|(id, _)| id)

@@ -107,7 +107,8 @@ impl Kernel {
             }
             if !self.forgot_since(attr.ino, since) {
                 self.pages.see(attr);
-            } else if matches!(act, Act::Truncate { .. }) {
+            }
+            if matches!(act, Act::Truncate { .. }) {
                 self.pages.truncated(attr);
             }
         }

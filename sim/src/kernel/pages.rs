@@ -7,7 +7,7 @@
 use baton_core::mount::{Call, Done, Forget, Part, Valid};
 use baton_core::types::{Attr, Errno, Ino, Kind, Stamp};
 use bytes::Bytes;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(crate) const PAGE: u64 = 4096;
 
@@ -15,6 +15,8 @@ pub(crate) const PAGE: u64 = 4096;
 pub(crate) struct Pages {
     /// The pages by inode and number; `None` while a page is being read.
     pages: BTreeMap<(Ino, u64), Option<Bytes>>,
+    /// The pages that were being read during a truncation, which drops them as soon as they are there.
+    cut: BTreeSet<(Ino, u64)>,
     /// The size and the modification time of each file, as the kernel last heard of them.
     seen: BTreeMap<Ino, (u64, Stamp)>,
     /// The notices that were not handled yet, in their order.
@@ -41,9 +43,12 @@ impl Pages {
         }
     }
 
-    /// Takes the size from the reply to a truncation. The kernel does so even if a notice has overtaken the reply.
+    /// Takes the size from the reply to a truncation, and drops the pages. The kernel does so even if a notice has
+    /// overtaken the reply.
     pub(super) fn truncated(&mut self, attr: &Attr) {
         self.seen.entry(attr.ino).and_modify(|(size, _)| *size = attr.size);
+        self.drop_all(attr.ino);
+        self.cut.extend(self.pages.keys().filter(|(ino, _)| *ino == attr.ino));
     }
 
     /// Notes that a file was opened; its pages stay only if the mount said so.
@@ -134,12 +139,16 @@ impl Pages {
 
     /// Handles the mount's reply to a read. Returns the outcome for the program.
     pub(super) fn filled(&mut self, read: PageRead, outcome: Result<Done, Errno>) -> Result<Done, Errno> {
+        let is_cut = read.fills && self.cut.remove(&(read.ino, read.number()));
         match outcome {
             Ok(Done::Data(pieces)) => {
                 let page = Bytes::from(pieces.concat());
                 // The real kernel would cut the bytes at the last size that it heard of (docs/semantics).
                 let shown = read.shows(&page, read.end_of(&page));
-                self.pages.insert((read.ino, read.number()), Some(page));
+                match is_cut {
+                    true => self.pages.remove(&(read.ino, read.number())),
+                    false => self.pages.insert((read.ino, read.number()), Some(page)),
+                };
                 Ok(Done::Data(vec![shown]))
             }
             outcome => {

@@ -245,7 +245,10 @@ impl Kernel {
     fn is_over(&self, object: &Object, leaving: &Leaving, mount: &Context<'_>) -> bool {
         let calls = mount.programs.calls;
         let is_read = || matches!(object, Object::Whole(ino) if calls.read_pages(*ino, leaving.reads));
-        let forgot = leaving.forgot && leaving.not_before <= mount.now && self.pages.is_done(leaving.pages);
+        // The notice about pages waits for a page that is being written back, and that write waits for this copy.
+        let is_written = || matches!(object, Object::Whole(ino) if calls.is_writing_back(*ino));
+        let forgot =
+            leaving.forgot && leaving.not_before <= mount.now && (self.pages.is_done(leaving.pages) || is_written());
         leaving.until <= mount.now || forgot && !is_read()
     }
 

@@ -286,6 +286,17 @@ fn a_copy_goes_back_though_the_kernel_has_to_write_a_page_before_it_forgets_it()
     assert!(s.returned(), "the write waits for that");
 }
 
+#[test]
+fn a_copy_goes_back_during_a_mapped_write_though_a_reader_shows_the_pages() {
+    let mut s = with_a_page();
+    assert_eq!(s.opens(false).0.pages, Pages::Fresh);
+    let data = Bytes::from_static(b"x");
+    s.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true });
+    s.says(ToMount::Recall(vec![WHOLE]));
+    s.forgot(WHOLE, true);
+    assert!(s.returned(), "the write waits for that");
+}
+
 /// The kernel writes changed pages before it forgets them, and would wait for ever if nobody answers.
 #[test]
 fn pages_of_a_file_that_is_open_for_writing_are_forgotten_when_the_cluster_answers() {

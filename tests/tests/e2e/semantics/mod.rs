@@ -7,6 +7,7 @@ mod cat_echo;
 mod costs;
 mod histories;
 mod locks;
+mod mappings;
 mod moves;
 mod posix_suites;
 mod programs;

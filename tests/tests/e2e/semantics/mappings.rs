@@ -1,0 +1,72 @@
+//! Programs that change a file through a mapping wait for no lease, and everybody sees their bytes.
+
+use super::ahead::mount;
+use baton_tests::harness::{Cluster, program, sh};
+
+/// The script's start. `quickly` runs a function on ten new files. A wait for the lease takes over 0.6 s each time, so
+/// the fastest run shows it however busy the machine is.
+const HEAD: &str = r#"
+import mmap, os, sys, time
+def quickly(change):
+    times = []
+    for number in range(10):
+        name = f"{change.__name__}-{number}"
+        file = os.open(name, os.O_RDWR | os.O_CREAT)
+        os.write(file, b"." * 8192)
+        times.append(change(name, file, f"{sys.argv[1]}/{name}"))
+    assert min(times) < 0.4, (change.__name__, times)
+def timed(act):
+    began = time.monotonic()
+    act()
+    return time.monotonic() - began
+def content(path):
+    with open(path, "rb") as file:
+        return file.read()
+"#;
+
+/// Runs a script on a new mount. Its argument is the same folder on another mount.
+fn run(durable: &str, script: &str) {
+    let Some(python) = program("python3") else { return };
+    let cluster = Cluster::start();
+    let (here, there) = (mount(&cluster.addresses(), durable), cluster.mount());
+    let (python, there) = (python.display(), there.path("maps"));
+    sh(here.dir(), &format!("mkdir maps; cd maps; {python} - {} <<'END'\n{HEAD}{script}\nEND", there.display()));
+}
+
+#[test]
+fn a_mapped_page_is_written_back_beside_a_reader() {
+    let script = r#"
+@quickly
+def synced(name, file, there):
+    reader = os.open(name, os.O_RDONLY)
+    assert os.pread(reader, 3, 0) == b"..."
+    mapped = mmap.mmap(file, 8192)
+    mapped[0] = ord("a")
+    took = timed(mapped.flush)
+    assert (os.pread(reader, 3, 0), content(there)[:3]) == (b"a..", b"a..")
+    os.pwrite(os.open(there, os.O_WRONLY), b"b", 1)
+    assert os.pread(reader, 3, 0) == b"ab."
+    return took
+"#;
+    for durable in ["fsync", "op"] {
+        run(durable, script);
+    }
+}
+
+#[test]
+fn a_new_file_is_truncated_while_a_mapped_page_is_dirty() {
+    let script = r#"
+@quickly
+def trimmed(name, file, there):
+    mapped = mmap.mmap(file, 8192)
+    mapped[0], mapped[5000] = ord("a"), ord("z")
+    took = timed(lambda: os.ftruncate(file, 2))
+    os.ftruncate(file, 8192)
+    expected = b"a." + bytes(8190)
+    assert mapped[:] == expected
+    mapped.close()
+    assert content(there) == expected
+    return took
+"#;
+    run("fsync", script);
+}
