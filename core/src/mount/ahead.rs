@@ -36,6 +36,10 @@ const SHOWN_MAX: usize = 2_048;
 /// The number of different names of a page after which the page is listed, and the pages for which names are counted.
 const NEIGHBOURS: usize = 4;
 const PAGES_MAX: usize = 32;
+/// In a crowded cache, a page pushes another one out. Names that lie further apart than this may be random. Their page
+/// is listed only after more lookups, which take as long as the listing.
+const CLOSE: u64 = 128;
+const NEIGHBOURS_APART: usize = 64;
 /// The pages that are listed ahead of a program in a long directory, at first.
 const PAGES_AHEAD: usize = 3;
 /// The memory that the copies of one page take, roughly.
@@ -55,6 +59,8 @@ pub(super) struct Ahead {
     streak: usize,
     /// The memory for the pages that are listed ahead.
     pub(super) room: usize,
+    /// Whether the cache is so full that new copies will soon push others out.
+    pub(super) is_crowded: bool,
     /// The number of directories that may still be listed for the walk.
     credit: usize,
     pages: VecDeque<Page>,
@@ -96,6 +102,7 @@ struct Page {
     listing: ReadDir,
     since: u64,
     names: Vec<Cookie>,
+    is_listed: bool,
 }
 
 impl Ahead {
@@ -146,15 +153,18 @@ impl Ahead {
         let listing = ReadDir { ino: dir, after, max: LISTING_MAX as u32, attrs: true };
         self.pages.retain(|page| now <= page.since + PATTERN_US);
         match self.pages.iter_mut().find(|page| page.listing == listing) {
-            Some(page) if page.names.len() == NEIGHBOURS || page.names.contains(&name) => {}
+            Some(page) if page.is_listed || page.names.contains(&name) => {}
             Some(page) => {
                 page.names.push(name);
                 let is_upwards = page.names.is_sorted();
                 let more = if is_upwards || page.names.iter().rev().is_sorted() { PAGES_AHEAD } else { 0 };
-                self.due = (page.names.len() == NEIGHBOURS).then_some(Run { listing, more, is_upwards });
+                let are_apart = page.names.iter().any(|other| other.0.abs_diff(name.0) > CLOSE);
+                page.is_listed =
+                    page.names.len() >= if self.is_crowded && are_apart { NEIGHBOURS_APART } else { NEIGHBOURS };
+                self.due = page.is_listed.then_some(Run { listing, more, is_upwards });
             }
             None => {
-                self.pages.push_front(Page { listing, since: now, names: vec![name] });
+                self.pages.push_front(Page { listing, since: now, names: vec![name], is_listed: false });
                 self.pages.truncate(PAGES_MAX);
             }
         }

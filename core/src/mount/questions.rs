@@ -102,6 +102,7 @@ impl MountMachine {
             return self.layout_came(guess, reply);
         }
         self.copies.listed(&reply, &facts);
+        self.ahead.is_crowded = self.copies.is_crowded();
         self.ahead.answered(call, &query, &reply, &facts, now);
         let kept = !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
         if self.delegations.complete(&mut reply) {

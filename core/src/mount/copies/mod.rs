@@ -75,7 +75,17 @@ impl Copies {
 
     /// Whether some copies should go back, so that the next answers can bring new ones.
     pub(super) fn is_nearly_full(&self) -> bool {
-        self.cache.bytes() > self.caching.bytes / 8 * 7 || self.cache.count_ordinary() > SAVING_MAX / 8 * 7
+        self.is_fuller_than(7)
+    }
+
+    /// Whether the cache is at least as full as a sweep leaves it.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.is_fuller_than(5)
+    }
+
+    /// Whether the copies take more than this many eighths of their room.
+    fn is_fuller_than(&self, eighths: usize) -> bool {
+        self.cache.bytes() > self.caching.bytes / 8 * eighths || self.cache.count_ordinary() > SAVING_MAX / 8 * eighths
     }
 
     /// Returns the memory that the listing of one directory may take.

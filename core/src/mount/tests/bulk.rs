@@ -178,6 +178,17 @@ fn a_program_that_reads_all_names_first_finds_their_attributes_here() {
 }
 
 #[test]
+fn random_lookups_in_a_directory_larger_than_the_cache_list_few_pages() {
+    let mut reader = Reader::with_files(40_000);
+    reader.script.mount.set_caching(Caching { bytes: 8 << 20, guesses: true });
+    let mut random = std::iter::successors(Some(1), |last| Some(last * 48_271 % 2_147_483_647));
+    random.by_ref().take(1_000).for_each(|number| reader.look_up(number % 40_000));
+    let before = reader.listed;
+    random.take(1_000).for_each(|number| reader.look_up(number % 40_000));
+    assert!(reader.listed - before < 10_000, "{} entries", reader.listed - before);
+}
+
+#[test]
 fn a_listed_file_takes_less_than_600_bytes_of_the_cache() {
     let mut reader = Reader::with_files(6_000);
     reader.script.mount.set_caching(Caching { bytes: 6_000 * 600, guesses: true });
