@@ -78,7 +78,7 @@ fn room_for(command: &Command) -> usize {
 }
 
 pub(crate) fn wire_question(id: u64, cred: Cred, query: Query) -> v1::Question {
-    v1::Question { id, cred: cred.into_wire(), query: query.into_wire(), session: None }
+    v1::Question { id, cred: cred.into_wire(), query: query.into_wire(), session: None, is_guess: false }
 }
 
 pub(crate) fn read_question(wire: v1::Question) -> Result<(u64, Cred, Query), BadMessage> {
@@ -119,6 +119,9 @@ impl From<ToNode> for v1::ToNode {
             ToNode::Commands(commands) => Is::Commands(wire_commands(commands)),
             ToNode::Ask { id, cred, query, keep: false } => Is::Ask(wire_question(id, cred, query)),
             ToNode::Ask { id, cred, query, keep: true } => Is::AskAndKeep(wire_question(id, cred, query)),
+            ToNode::Guess { id, query } => {
+                Is::AskAndKeep(v1::Question { is_guess: true, ..wire_question(id, Cred::ROOT, query) })
+            }
             ToNode::Renew { sent } => Is::Renew(sent),
             ToNode::GaveBack(objects) => Is::GaveBack(wire_objects(objects)),
             ToNode::Keep { id, objects } => Is::Keep(v1::Handover { id, objects: Some(wire_objects(objects)) }),
@@ -152,6 +155,10 @@ impl TryFrom<v1::ToNode> for ToNode {
             Is::Ask(question) => {
                 let (id, cred, query) = read_question(question)?;
                 ToNode::Ask { id, cred, query, keep: false }
+            }
+            Is::AskAndKeep(question) if question.is_guess => {
+                let (id, _, query) = read_question(question)?;
+                ToNode::Guess { id, query }
             }
             Is::AskAndKeep(question) => {
                 let (id, cred, query) = read_question(question)?;

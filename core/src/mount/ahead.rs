@@ -11,13 +11,15 @@
 //!   mount lists the directories beside and below that one.
 //!
 //! The inputs are the questions that copies could not answer, and the node's answers. The outputs are ordinary
-//! listings, which bring ordinary copies. So a wrong guess costs time, and never gives a wrong answer.
+//! listings, which bring ordinary copies. So a wrong guess costs time, and never gives a wrong answer. A guess
+//! takes no delegation from another mount.
 //!
 //! Invariants:
 //! * at most [`UNDER_WAY_MAX`] guesses are unanswered;
 //! * one question of a program causes at most [`DIRECTORIES_AHEAD`] guesses.
 
 use super::call::CallId;
+use super::under_way::NOBODY;
 use crate::limits::LISTING_MAX;
 use crate::meta::ops::ReadDir;
 use crate::meta::{Answer, DirEntry, Fact, Query, Record, Value};
@@ -25,8 +27,6 @@ use crate::session::Reply;
 use crate::types::{Cookie, Ino, Kind};
 use std::collections::VecDeque;
 
-/// The call of the questions that are asked ahead. No such call runs.
-pub(super) const NOBODY: CallId = CallId(u64::MAX);
 const UNDER_WAY_MAX: usize = 32;
 const DIRECTORIES_AHEAD: usize = 64;
 /// The entries that are listed ahead of each directory.

@@ -63,7 +63,7 @@ pub use told::{Forget, Pages, Part, Valid};
 use delegations::Delegations;
 use journal::Journal;
 
-use crate::session::ToMount;
+use crate::session::{Reply, ToMount};
 use crate::types::{Cred, Errno, Ino, SessionId};
 use ahead::Ahead;
 use call::{End, Next, Running, Want};
@@ -177,6 +177,11 @@ impl MountMachine {
     /// Whether the mount has a session, and so is ready.
     pub fn is_ready(&self) -> bool {
         self.session.is_up()
+    }
+
+    /// Whether the cluster has answered nothing for a while. A mount with a journal keeps asking.
+    pub fn is_cluster_silent(&self) -> bool {
+        self.hearing.is_silent(self.now)
     }
 
     pub fn stats(&self) -> Stats {
@@ -391,9 +396,11 @@ impl MountMachine {
     fn node_says(&mut self, message: ToMount) {
         let now = self.now;
         // Other messages do not show that the cluster answers: a node that is cut off sends them too.
-        if matches!(message, ToMount::Replies(_) | ToMount::Answer { .. } | ToMount::Lease { .. })
-            && self.hearing.hear(now)
-        {
+        let is_heard = match &message {
+            ToMount::Answer { reply, .. } => *reply != Reply::Failed(Errno::EAGAIN),
+            message => matches!(message, ToMount::Replies(_) | ToMount::Lease { .. }),
+        };
+        if is_heard && self.hearing.hear(now) {
             self.with_kernel(Kernel::forget_unprotected_pages);
         }
         match message {

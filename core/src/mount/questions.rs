@@ -4,11 +4,10 @@
 //! its subject are applied, and the mount puts its own attributes of other delegated objects into the answer.
 
 use super::MountMachine;
-use super::ahead::NOBODY;
 use super::call::{CallId, Want};
 use super::kernel::Kernel;
 use super::session::Question;
-use super::under_way::{LOADING, READ_AHEAD, RENEWAL};
+use super::under_way::{LOADING, NOBODY, READ_AHEAD, RENEWAL};
 use crate::meta::ops::{Lookup, LookupName};
 use crate::meta::{Answer, Fact, Key, Query, Record, Value};
 use crate::session::Reply;

@@ -10,6 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The mount's own calls are numbered from here; programs' never get that far.
 const OWN_CALLS: u64 = 1 << 62;
 
+/// The call of the listings that are asked for ahead. No such call runs.
+pub(super) const NOBODY: CallId = CallId(u64::MAX);
 /// The calls of the commands that no program waits for, and of the renewals of delegations. No such calls run.
 pub(super) const JOURNAL: CallId = CallId(u64::MAX - 1);
 pub(super) const RENEWAL: CallId = CallId(u64::MAX - 2);

@@ -17,6 +17,9 @@ pub enum ToNode {
     /// A query. The answer carries the same id. With `keep`, the mount also asks for copies of the records from which
     /// the answer follows.
     Ask { id: u64, cred: Cred, query: Query, keep: bool },
+    /// A query for which no program waits, in root's name. Only its copies count. It takes no delegation from another
+    /// mount, and fails with EAGAIN instead.
+    Guess { id: u64, query: Query },
     /// Asks for a new lease on the mount's copies. `sent` is the time on the mount's clock, which the answer repeats.
     Renew { sent: u64 },
     /// The mount gives up these copies without a recall. Its kernel has dropped everything that came from them.
@@ -43,7 +46,7 @@ impl ToNode {
         match self {
             ToNode::Hello { .. } => "hello",
             ToNode::Commands(_) => "commands",
-            ToNode::Ask { .. } => "ask",
+            ToNode::Ask { .. } | ToNode::Guess { .. } => "ask",
             ToNode::Renew { .. } => "renew",
             ToNode::GaveBack(_) => "gave_back",
             ToNode::Keep { .. } => "keep",

@@ -83,7 +83,7 @@ impl Meter {
     pub(crate) fn received(&self, conn: Conn, message: &ToNode) {
         let commands = match message {
             ToNode::Commands(commands) => commands,
-            ToNode::Ask { query, .. } => return self.asked(conn, query),
+            ToNode::Ask { query, .. } | ToNode::Guess { query, .. } => return self.asked(conn, query),
             _ => return,
         };
         let (now, mut counts) = (Instant::now(), self.lock());

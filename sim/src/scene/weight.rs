@@ -87,7 +87,7 @@ fn weigh_to_node(message: &ToNode) -> u64 {
     match message {
         ToNode::Hello { nonce, .. } => 1 + (nonce >> 8 << 4),
         ToNode::Commands(commands) => 2 + commands.iter().map(|c| c.number << 4).sum::<u64>(),
-        ToNode::Ask { id, .. } => 3 + (id << 4),
+        ToNode::Ask { id, .. } | ToNode::Guess { id, .. } => 3 + (id << 4),
         ToNode::Alive => 4,
         ToNode::Holds { round, .. } => 5 + (round << 4),
         ToNode::Goodbye => 6,

@@ -3,6 +3,7 @@
 use super::resend::{RESEND_US, twice};
 use crate::meta::Query;
 use crate::mount::call::CallId;
+use crate::mount::under_way::NOBODY;
 use crate::session::ToNode;
 use crate::types::Cred;
 use std::collections::BTreeMap;
@@ -33,8 +34,11 @@ impl Asked {
     }
 
     fn message(&self, id: u64) -> ToNode {
-        let Question { cred, query, keep, .. } = &self.question;
-        ToNode::Ask { id, cred: cred.clone(), query: query.clone(), keep: *keep }
+        let Question { call, cred, query, keep, .. } = &self.question;
+        match *call {
+            NOBODY => ToNode::Guess { id, query: query.clone() },
+            _ => ToNode::Ask { id, cred: cred.clone(), query: query.clone(), keep: *keep },
+        }
     }
 }
 

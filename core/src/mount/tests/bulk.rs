@@ -17,6 +17,7 @@ struct Reader {
     kept: u64,
     /// Whether the node withholds the copies of directories, as it does while another mount changes them.
     is_changing: bool,
+    refuses_guesses: bool,
     /// The number of entries that the node has listed.
     listed: usize,
 }
@@ -46,6 +47,7 @@ impl Reader {
             questions: 0,
             kept: 0,
             is_changing: false,
+            refuses_guesses: false,
             listed: 0,
         }
     }
@@ -76,7 +78,15 @@ impl Reader {
     fn round_trip(&mut self) {
         self.round_trips += 1;
         for message in self.script.told() {
-            let ToNode::Ask { id, query, keep, .. } = message else { continue };
+            let (id, query, keep) = match message {
+                ToNode::Ask { id, query, keep, .. } => (id, query, keep),
+                ToNode::Guess { id, .. } if self.refuses_guesses => {
+                    self.script.says(ToMount::Answer { id, reply: Reply::Failed(Errno::EAGAIN), facts: Vec::new() });
+                    continue;
+                }
+                ToNode::Guess { id, query } => (id, query, true),
+                _ => continue,
+            };
             let recording = Recording::new(&self.store);
             let reply = Reply::Done(query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap());
             let mut facts = if keep { recording.facts(&query) } else { Vec::new() };
@@ -119,6 +129,13 @@ fn a_walk_waits_for_few_of_its_directories() {
     let mut reader = Reader::new(&[10, 10, 5]);
     assert_eq!(reader.walk(Ino::ROOT), 611);
     assert!(reader.round_trips < 61 && reader.questions < 700, "{}, {}", reader.round_trips, reader.questions);
+}
+
+#[test]
+fn programs_ask_for_themselves_if_the_node_refuses_guesses() {
+    let mut reader = Reader { refuses_guesses: true, ..Reader::new(&[10, 5]) };
+    assert_eq!((reader.walk(Ino::ROOT), reader.questions), (61, 61));
+    Reader { refuses_guesses: true, ..Reader::with_files(5_000) }.read_root(5_000);
 }
 
 #[test]
@@ -165,6 +182,17 @@ fn a_directory_larger_than_the_cache_comes_by_the_page_and_names_in_use_stay() {
 }
 
 #[test]
+fn random_lookups_in_a_directory_larger_than_the_cache_list_few_pages() {
+    let mut reader = Reader::with_files(40_000);
+    reader.script.mount.set_caching(Caching { bytes: 8 << 20, guesses: true });
+    let mut random = std::iter::successors(Some(1), |last| Some(last * 48_271 % 2_147_483_647));
+    random.by_ref().take(1_000).for_each(|number| reader.look_up(number % 40_000));
+    let before = reader.listed;
+    random.take(1_000).for_each(|number| reader.look_up(number % 40_000));
+    assert!(reader.listed - before < 10_000, "{} entries", reader.listed - before);
+}
+
+#[test]
 fn a_program_that_reads_all_names_first_finds_their_attributes_here() {
     let mut reader = Reader::with_files(6_000);
     let (mut after, mut is_over) = (Cookie(0), false);
@@ -175,17 +203,6 @@ fn a_program_that_reads_all_names_first_finds_their_attributes_here() {
     }
     (0..6_000).for_each(|number| reader.look_up(number));
     assert_eq!(reader.questions, 6, "one for each page");
-}
-
-#[test]
-fn random_lookups_in_a_directory_larger_than_the_cache_list_few_pages() {
-    let mut reader = Reader::with_files(40_000);
-    reader.script.mount.set_caching(Caching { bytes: 8 << 20, guesses: true });
-    let mut random = std::iter::successors(Some(1), |last| Some(last * 48_271 % 2_147_483_647));
-    random.by_ref().take(1_000).for_each(|number| reader.look_up(number % 40_000));
-    let before = reader.listed;
-    random.take(1_000).for_each(|number| reader.look_up(number % 40_000));
-    assert!(reader.listed - before < 10_000, "{} entries", reader.listed - before);
 }
 
 #[test]

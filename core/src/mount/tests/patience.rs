@@ -28,6 +28,17 @@ impl Script {
     }
 }
 
+/// A node refuses a guess even if it is cut off.
+#[test]
+fn a_refused_guess_does_not_end_the_silence() {
+    let mut s = Script::soft();
+    s.wait(LASTS);
+    s.says(ToMount::Answer { id: 1, reply: Reply::Failed(Errno::EAGAIN), facts: Vec::new() });
+    assert!(s.mount.is_cluster_silent());
+    s.answers(2);
+    assert!(!s.mount.is_cluster_silent());
+}
+
 #[test]
 fn after_it_gave_up_a_soft_mount_waits_for_nothing_until_it_is_answered() {
     let mut s = Script::soft();

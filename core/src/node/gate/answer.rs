@@ -1,6 +1,6 @@
 //! Answers the questions of mounts and of other nodes, now or later.
 
-use super::questions::{Asker, Listing, Question};
+use super::questions::{Asker, Draft, Listing, Question, Wants};
 use super::{Gate, Here, Outbox};
 use crate::meta::{Answer, Query};
 use crate::node::io::{Conn, Output};
@@ -12,12 +12,14 @@ use crate::view::Asking;
 
 /// A listing waits for tokens for at most this long.
 const TOKENS_WITHIN_US: u64 = 100_000;
+/// The reply to a guess that would bring no copies, or take a delegation from its holder.
+const IN_VAIN: Reply = Reply::Failed(Errno::EAGAIN);
 
 impl Gate {
     /// Answers a mount, or passes its question to the leader.
     pub(in crate::node) fn ask(
         &mut self,
-        (conn, id, keep): (Conn, u64, bool),
+        (conn, id, wants): (Conn, u64, Wants),
         cred: Cred,
         query: Query,
         here: &Here,
@@ -25,10 +27,10 @@ impl Gate {
     ) {
         if here.leads() {
             let (who, session) = (here.principal(conn), self.session_of(conn));
-            self.ask_leader(Question { asker: Asker::Mount { conn, id, keep }, who, session, cred, query }, here, out);
+            self.ask_leader(Question { asker: Asker::Mount { conn, id, wants }, who, session, cred, query }, here, out);
         } else {
             let until = here.mono() + TOKENS_WITHIN_US;
-            self.answer_or_pass_on((conn, id, keep), (cred, query), until, here, out);
+            self.answer_or_pass_on((conn, id, wants), (cred, query, None), until, here, out);
         }
     }
 
@@ -36,8 +38,8 @@ impl Gate {
     /// ask about each entry next, and the mount can answer that by itself only if it has copies.
     fn answer_or_pass_on(
         &mut self,
-        (conn, id, keep): (Conn, u64, bool),
-        (cred, query): (Cred, Query),
+        (conn, id, wants): (Conn, u64, Wants),
+        (cred, query, draft): (Cred, Query, Option<Draft>),
         until: u64,
         here: &Here,
         out: &mut Outbox,
@@ -45,10 +47,14 @@ impl Gate {
         let waits = matches!(&query, Query::ReadDir(list) if list.attrs) && here.mono() < until;
         // Only the leader refuses, because the state here may lag.
         let caller = here.state.asker(here.principal(conn), &cred, &query, &mut out.load).map_err(|_| None);
-        match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, &query, keep), here, out)) {
+        let keep = wants != Wants::Answer;
+        match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, &query, keep), draft, here, out)) {
             Ok((reply, facts)) => out.tell(conn, ToMount::Answer { id, reply, facts }),
-            Err(Some(lacks)) if waits => {
-                self.questions.listings.push(Listing { conn, id, cred, query, lacks, until });
+            Err(Some(draft)) if waits => {
+                self.questions.listings.push(Listing { conn, id, wants, cred, query, draft, until });
+            }
+            Err(_) if wants == Wants::Copies => {
+                out.tell(conn, ToMount::Answer { id, reply: IN_VAIN, facts: Vec::new() })
             }
             Err(_) => {
                 if here.consensus.leader().is_some() {
@@ -77,11 +83,12 @@ impl Gate {
         }
         let has_lease = here.mono() < self.copies_last_until(here);
         let has = |ino: &Ino| self.tokens.holds(*ino) && self.tokens.is_current(*ino, here.applied());
-        let is_ready = |listing: &Listing| here.mono() >= listing.until || has_lease && listing.lacks.iter().all(has);
+        let is_ready =
+            |listing: &Listing| here.mono() >= listing.until || has_lease && listing.draft.lacks.iter().all(has);
         let (ready, waiting) = std::mem::take(&mut self.questions.listings).into_iter().partition(is_ready);
         self.questions.listings = waiting;
-        for Listing { conn, id, cred, query, until, .. } in ready {
-            self.answer_or_pass_on((conn, id, true), (cred, query), until, here, out);
+        for Listing { conn, id, wants, cred, query, draft, until } in ready {
+            self.answer_or_pass_on((conn, id, wants), (cred, query, Some(draft)), until, here, out);
         }
     }
 
@@ -149,7 +156,7 @@ impl Gate {
             (Ok(_), _) if matches!(query, Query::GetTerms(_)) => {
                 Ok((Reply::Done(Answer::Terms(self.holders.renew(&question, here))), Vec::new()))
             }
-            (Ok(cred), Asker::Mount { conn, keep: true, .. }) => {
+            (Ok(cred), Asker::Mount { conn, wants: Wants::AnswerAndCopies | Wants::Copies, .. }) => {
                 self.answer_with_copies((conn, *session), (&cred, query), here, out)
             }
             (Ok(cred), _) => {
@@ -157,6 +164,7 @@ impl Gate {
                 reply.map(|reply| (reply, Vec::new()))
             }
             (Err(Denied::Removed), _) => return,
+            (Err(Denied::With(_)), Asker::Mount { wants: Wants::Copies, .. }) => Ok((IN_VAIN, Vec::new())),
             (Err(Denied::With(errno)), _) => {
                 if errno == Errno::EACCES
                     && let Some(ino) = here.state.refusal_waits_for(*who, query.subject().as_slice(), &mut out.load)
@@ -171,6 +179,7 @@ impl Gate {
         };
         let (reply, facts) = match answer {
             Ok(answer) => answer,
+            Err(_) if matches!(asker, Asker::Mount { wants: Wants::Copies, .. }) => (IN_VAIN, Vec::new()),
             Err(delegated) => return self.holders.block(question, &delegated, here, out),
         };
         match *asker {

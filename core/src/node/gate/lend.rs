@@ -14,6 +14,7 @@
 //! for copies that other nodes gave out: their leases are over. Only a node that leads again must wait for the end of
 //! the leases that it gave out itself ([`Admission::closed_until`](super::admission::Admission)).
 
+use super::questions::Draft;
 use super::{Answered, CopyUse, Gate, Here, Outbox, Tokens};
 use crate::meta::{Fact, Fault, Key, Query, Record, Store, Value};
 use crate::node::io::Conn;
@@ -25,14 +26,15 @@ use std::collections::BTreeSet;
 impl Gate {
     /// Answers a question on a node that does not lead, if the node holds everything that the answer rests on, and its
     /// state is new enough. `keep`: the mount asks for copies, so the node requests the tokens that it lacks. If these
-    /// can come soon, they are returned as the error, and the caller may wait for them.
+    /// can come soon, the error has a draft. The caller may wait for them, and pass the draft in again.
     pub(in crate::node) fn answer_what_is_held(
         &mut self,
         conn: Conn,
         (cred, query, keep): (&Cred, &Query, bool),
+        draft: Option<Draft>,
         here: &Here,
         out: &mut Outbox,
-    ) -> Result<(Reply, Vec<Fact>), Option<Vec<Ino>>> {
+    ) -> Result<(Reply, Vec<Fact>), Option<Draft>> {
         let now = here.mono();
         let is_for_here =
             self.tokens.is_in_tree() && (keep || query.subject().is_some_and(|ino| self.tokens.holds(ino)));
@@ -40,9 +42,11 @@ impl Gate {
             return Err(None);
         }
         self.tokens.is_used(now);
-        let answer =
-            Asking::new(&here.state.read(), self.session_of(conn)).with_all_facts(cred, query, &mut out.load.keys);
-        let (reply, mut facts) = answer.ok_or(None)?;
+        let read_at = (!here.state.has_more()).then(|| here.applied());
+        let draft = draft.filter(|draft| read_at.is_some() && draft.read_at == read_at);
+        let read =
+            || Asking::new(&here.state.read(), self.session_of(conn)).with_all_facts(cred, query, &mut out.load.keys);
+        let (reply, mut facts) = draft.map(|draft| (draft.reply, draft.facts)).or_else(read).ok_or(None)?;
         // The mount knows its delegated objects better, so the answer needs no tokens for them.
         facts.retain(|fact| here.state.holder(fact.object.ino()).is_none());
         let mut lacks = Vec::new();
@@ -61,7 +65,7 @@ impl Gate {
             return Err(None);
         }
         if !lacks.is_empty() || now >= self.copies_last_until(here) {
-            return Err(keep.then_some(lacks));
+            return Err(keep.then_some(Draft { reply, facts, read_at, lacks }));
         }
         out.load.keys += facts.len();
         let facts = if keep { self.lend(conn, facts, CopyUse::of(query), here) } else { Vec::new() };

@@ -42,6 +42,7 @@ mod tokens;
 
 pub use copies::CopiesStatus;
 pub(super) use copies::CopyUse;
+pub(super) use questions::Wants;
 pub use rows::{CopyRow, Kept};
 pub use tokens::{PARCEL_MAX, TokenStatus};
 

@@ -1,7 +1,8 @@
 //! Questions that wait: on the leader, until it may answer; on other nodes, until the leader has answered.
 
-use crate::meta::Query;
+use crate::meta::{Fact, Query};
 use crate::node::io::Conn;
+use crate::session::Reply;
 use crate::types::{Cred, Ino, NodeId, Principal, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -29,15 +30,25 @@ pub(super) struct Questions {
     pub(super) listings: Vec<Listing>,
 }
 
-/// A mount's question that lists a directory, and the tokens that this node lacks for the answer.
+/// A mount's question that lists a directory, and its answer so far.
 pub(super) struct Listing {
     pub(super) conn: Conn,
     pub(super) id: u64,
+    pub(super) wants: Wants,
     pub(super) cred: Cred,
     pub(super) query: Query,
-    pub(super) lacks: Vec<Ino>,
+    pub(super) draft: Draft,
     /// The leader is asked if the tokens have not come by then.
     pub(super) until: u64,
+}
+
+/// An answer from the state here that may not be given yet, and the tokens that it lacks.
+pub(in crate::node) struct Draft {
+    pub(super) reply: Reply,
+    pub(super) facts: Vec<Fact>,
+    /// The entry after which the state was read, unless the next one was being applied.
+    pub(super) read_at: Option<u64>,
+    pub(super) lacks: Vec<Ino>,
 }
 
 /// The questions of one mount that go to the leader.
@@ -65,13 +76,17 @@ pub(in crate::node) struct Question {
 
 #[derive(Clone, Copy)]
 pub(in crate::node) enum Asker {
-    /// `keep`: the mount asks for copies.
-    Mount {
-        conn: Conn,
-        id: u64,
-        keep: bool,
-    },
+    Mount { conn: Conn, id: u64, wants: Wants },
     Peer(NodeId, u64),
+}
+
+/// The purpose of a mount's question.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::node) enum Wants {
+    Answer,
+    AnswerAndCopies,
+    /// Only the copies, because the question is a guess.
+    Copies,
 }
 
 impl Questions {

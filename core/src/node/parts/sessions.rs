@@ -1,13 +1,14 @@
 //! Brings the messages of mounts to the parts that they concern, and looks after the mounts' sessions.
 
 use super::Parts;
+use crate::node::gate::Wants;
 use crate::node::here::Here;
 use crate::node::io::{Conn, Output};
 use crate::node::mounts::Greeted;
 use crate::node::outbox::Outbox;
 use crate::protocol::{Item, ToPeer};
 use crate::session::ToNode;
-use crate::types::{Ino, SessionId};
+use crate::types::{Cred, Ino, SessionId};
 
 impl Parts {
     pub(super) fn mount_says(&mut self, conn: Conn, message: ToNode, here: &mut Here, out: &mut Outbox) {
@@ -22,8 +23,13 @@ impl Parts {
             }
             ToNode::Commands(commands) => self.commands_from_mount(conn, commands, here, out),
             ToNode::Ask { id, cred, query, keep } => {
+                let wants = if keep { Wants::AnswerAndCopies } else { Wants::Answer };
                 self.gate.asks_as(conn, self.mounts.session_of(conn));
-                self.gate.ask((conn, id, keep), cred, query, here, out);
+                self.gate.ask((conn, id, wants), cred, query, here, out);
+            }
+            ToNode::Guess { id, query } => {
+                self.gate.asks_as(conn, self.mounts.session_of(conn));
+                self.gate.ask((conn, id, Wants::Copies), Cred::ROOT, query, here, out);
             }
             ToNode::Renew { sent } => {
                 if let Some(until) = self.gate.renew(conn, sent, here, out) {

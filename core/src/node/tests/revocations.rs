@@ -1,10 +1,9 @@
 //! Conversations in which a holder loses a directory, while a node that lags has the directory's token.
 
 use super::*;
-use crate::meta::Txn;
-use crate::meta::ops::{Delegate, GetTerms, Link, Mknod, Rename, RenameHow, Replay, Return, Unlink};
-use crate::meta::testing::name;
-use crate::types::{Kind, Object};
+use crate::meta::ops::{Delegate, GetTerms, Link, Mknod, ReadDir, Rename, RenameHow, Return, Unlink};
+use crate::meta::testing::{name, predicted};
+use crate::types::{Cookie, Errno, Kind, Object};
 
 const HOLDER: Conn = Conn(51);
 const WRITER: Conn = Conn(52);
@@ -21,8 +20,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// The holder has given the file a name in the directory, which the lagging node does not know.
-    fn new() -> Scene {
+    /// The holder has the directory and the file, and nobody has asked for them.
+    fn undisturbed() -> Scene {
         let mut cluster = Cluster::delegating();
         cluster.pass(1_000_000);
         let (leader, lagging) = (cluster.leader(), cluster.follower());
@@ -33,7 +32,13 @@ impl Scene {
         scene.acts(WRITER, Mknod { dir: Ino::ROOT, name: name("file"), kind: Kind::File, mode: 0o644, rdev: 0 });
         scene.acts(HOLDER, Delegate { inos: vec![DIR, FILE] });
         scene.cluster.pass(2_000_000);
+        scene
+    }
 
+    /// The holder has given the file a name in the directory, which the lagging node does not know.
+    fn new() -> Scene {
+        let mut scene = Scene::undisturbed();
+        let (leader, lagging) = (scene.leader, scene.lagging);
         // The node has one of the rename's tokens, so it fetches the other one.
         scene.cluster.renew_at(lagging, WRITER);
         scene.cluster.look_at(lagging, WRITER);
@@ -42,7 +47,8 @@ impl Scene {
         assert_eq!(scene.cluster.machine(lagging).status().tokens.held, 2);
 
         scene.cluster.no_appends.insert(lagging);
-        let link = scene.predicted(Link { ino: FILE, dir: DIR, name: name("link") });
+        let link = Link { ino: FILE, dir: DIR, name: name("link") };
+        let link = predicted(&*scene.cluster.machine(leader).here.state.read(), link, at(scene.cluster.now).real);
         scene.acts(HOLDER, link);
         scene.acts(HOLDER, Return { dirs: Vec::new(), others: vec![FILE] });
         scene
@@ -55,13 +61,6 @@ impl Scene {
         let node = if conn == WRITER { self.lagging } else { self.leader };
         self.cluster.says_at(node, conn, ToNode::Commands(vec![command]));
         self.cluster.pass(TICK_US);
-    }
-
-    fn predicted(&self, op: impl Into<Op>) -> Replay {
-        let stamp = at(self.cluster.now).real;
-        let replay = Replay { op: Box::new(op.into()), stamp, made: None, merged: 0, outcome: 0 };
-        let state = self.cluster.machine(self.leader).here.state.read();
-        Replay { outcome: replay.carry_out(&mut Txn::new(&*state, stamp), &Cred::ROOT).unwrap().1, ..replay }
     }
 
     /// The holder is silent, and the reader waits for the directory.
@@ -104,6 +103,21 @@ fn a_lagging_node_admits_nothing_by_the_old_names_of_a_session_that_is_over() {
     scene.cluster.says_at(scene.leader, HOLDER, ToNode::Goodbye);
     scene.cluster.pass(2_500_000);
     scene.removal_waits_for_the_readers_copy();
+}
+
+#[test]
+fn a_guess_takes_nothing_from_a_silent_holder() {
+    let Scene { mut cluster, leader, lagging, .. } = Scene::undisturbed();
+    cluster.says_at(leader, HOLDER, ToNode::Ask { id: 2, cred: Cred::ROOT, query: GetTerms {}.into(), keep: false });
+    for (node, conn) in [(leader, READER), (lagging, WRITER)] {
+        let query = ReadDir { ino: Ino::ROOT, after: Cookie(0), max: 10, attrs: true }.into();
+        cluster.says_at(node, conn, ToNode::Guess { id: 3, query });
+        let refusal = ToMount::Answer { id: 3, reply: Reply::Failed(Errno::EAGAIN), facts: Vec::new() };
+        assert!(cluster.told(conn).contains(&refusal));
+    }
+    cluster.pass(2_900_000);
+    assert!(cluster.machine(leader).here.state.holder(DIR).is_some());
+    assert!(!cluster.told(HOLDER).iter().any(|message| matches!(message, ToMount::Reclaim(_))));
 }
 
 #[test]

@@ -254,6 +254,7 @@ pub(crate) fn to_node() -> impl Strategy<Value = ToNode> {
             query,
             keep
         }),
+        (any::<u64>(), query()).prop_map(|(id, query)| ToNode::Guess { id, query }),
         any::<u64>().prop_map(|sent| ToNode::Renew { sent }),
         vec(object(), 0..5).prop_map(ToNode::GaveBack),
         (any::<u64>(), vec(object(), 0..5)).prop_map(|(id, objects)| ToNode::Keep { id, objects }),

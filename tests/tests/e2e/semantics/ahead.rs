@@ -25,7 +25,7 @@ pub(crate) fn is_delegated(cluster: &Cluster, mount: &Mount, name: &str) -> bool
 }
 
 /// Changes a file until it is delegated, and returns it.
-fn held_file(cluster: &Cluster, mount: &Mount, name: &str, flags: OFlags) -> File {
+pub(crate) fn held_file(cluster: &Cluster, mount: &Mount, name: &str, flags: OFlags) -> File {
     let mut options = File::options();
     let mut file = options.create(true).append(true).custom_flags(flags.bits() as i32).open(mount.path(name)).unwrap();
     eventually("the file is delegated", PATIENCE, || {

@@ -1,6 +1,8 @@
 //! Programs that look at many files ask few questions, and see nothing old.
 
+use super::ahead::{held_file, is_delegated, mount};
 use baton_tests::harness::{Cluster, Delay, Mount, Narrow, Place, eventually_ok, number_from_env, sh, sum_without};
+use rustix::fs::OFlags;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
@@ -53,6 +55,20 @@ fn find_asks_the_mount_about_few_files_and_sees_their_changes() {
     sh(&other.path("found"), "echo new > 1; echo new > new; mv new 1500; rm 3000");
     assert_eq!(sh(&mount.path("found"), "cat 1 1500; test ! -e 3000"), "new\nnew\n");
     assert_eq!(find(&mount), "./1\n./1500\n");
+}
+
+/// A frozen holder would lose its unsent changes.
+#[test]
+fn a_walk_takes_no_delegation_in_a_directory_that_it_leaves_out() {
+    let cluster = Cluster::start();
+    sh(mount(&cluster.addresses(), "op").dir(), "mkdir -p tree/built tree/walked; touch tree/built/file");
+    eventually_ok(TRIES_FOR, || {
+        let (holder, walker) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+        let _file = held_file(&cluster, &holder, "tree/built/file", OFlags::empty());
+        sh(walker.dir(), "find tree -name built -prune -o -print");
+        let is_kept = (0..5).all(|_| is_delegated(&cluster, &holder, "tree/built/file"));
+        is_kept.then_some(()).ok_or("the holder has returned the file")
+    });
 }
 
 /// `BATON_READERS=30` has more mounts read.
