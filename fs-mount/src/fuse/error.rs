@@ -41,6 +41,8 @@ pub enum MountError {
     Mount { path: PathBuf, source: io::Error },
     #[error("cannot unmount {}: programs have files open there, or stand in it. Find them with: fuser -vm {}", .0.display(), .0.display())]
     Busy(PathBuf),
+    #[error("{} is unmounted, but programs still use its files: through a bind mount, in a container, or since `umount -l`", .0.display())]
+    InUseElsewhere(PathBuf),
     #[error("cannot unmount {}: {source}", .path.display())]
     Unmount { path: PathBuf, source: io::Error },
     #[error("the mount at {} ended with an error: {source}", .path.display())]

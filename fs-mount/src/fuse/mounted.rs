@@ -13,10 +13,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 
 /// The kernel's readahead in a file that is read from the beginning to the end. A program that maps a file gets as much
 /// around each page that it touches, so more is not always better.
 const READ_AHEAD_KIB: u32 = 512;
+/// The time in which the session ends after the last use of the file system.
+const RELEASED_WITHIN: Duration = Duration::from_secs(2);
 
 /// A mount that exists. Dropping this value removes the mount from its path at once. Files that are still open work
 /// until they are closed.
@@ -98,10 +101,14 @@ impl Mounted {
     }
 
     /// Unmounts, and waits until the kernel has released everything. Fails while files on the mount are open; the mount
-    /// then stays, and the caller can try again.
+    /// then stays, and the caller can try again. Also fails while the file system is in use without this path: by a bind
+    /// mount, or after `umount -l`.
     pub fn unmount(&self) -> Result<(), MountError> {
         if !self.is_over() {
             self.take_away(false)?;
+        }
+        if !self.end.is_told_within(RELEASED_WITHIN) {
+            return Err(MountError::InUseElsewhere(self.path.clone()));
         }
         self.join()
     }
@@ -113,7 +120,7 @@ impl Mounted {
 
     /// Whether this mount is gone. Another program may have unmounted it, and mounted something else in its place.
     fn is_over(&self) -> bool {
-        self.end.is_told() || !mountinfo::is_mounted(&self.path)
+        self.end.is_told_within(Duration::ZERO) || !mountinfo::is_mounted(&self.path)
     }
 
     fn take_away(&self, lazily: bool) -> Result<(), MountError> {
@@ -156,8 +163,9 @@ impl End {
         self.ended.notify_all();
     }
 
-    fn is_told(&self) -> bool {
-        unpoisoned(self.result.lock()).is_some()
+    fn is_told_within(&self, time: Duration) -> bool {
+        let result = unpoisoned(self.result.lock());
+        unpoisoned(self.ended.wait_timeout_while(result, time, |result| result.is_none())).0.is_some()
     }
 
     fn wait(&self) -> Result<(), Arc<io::Error>> {

@@ -1,7 +1,7 @@
 //! A mount that hangs can be ended, and its programs come free.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, Net, eventually, folder, sized};
+use baton_tests::harness::{Cluster, Mount, Net, eventually, folder, sh, sized};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
@@ -109,6 +109,17 @@ fn a_mount_that_hangs_ends_when_it_is_told_to_and_its_programs_come_free() {
     scene.ends_by(Signal::TERM);
     come_free(readers);
     assert!(std::fs::read_dir(scene.mount.dir()).unwrap().next().is_none(), "the mount is still there");
+}
+
+#[test]
+fn a_mount_ends_when_it_is_told_to_though_its_files_are_in_use_without_its_path() {
+    let cluster = Cluster::start();
+    let mut mount = cluster.mount();
+    let _open = File::create(mount.path("file")).unwrap();
+    sh(Path::new("/"), &format!("fusermount3 -uz {}", mount.dir().display()));
+    mount.process().signal(Signal::TERM);
+    assert!(mount.process().wait_for_end(2 * FREE).success());
+    assert!(mount.process().said().contains("programs still use its files"));
 }
 
 /// Python maps files for us: this workspace has no unsafe code.
