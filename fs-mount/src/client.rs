@@ -134,6 +134,11 @@ impl Client {
         !self.lock().has_unsaved_changes() && !self.has_lost.load(Ordering::SeqCst)
     }
 
+    /// Whether the cluster has answered nothing for a while.
+    pub fn is_cluster_silent(&self) -> bool {
+        self.lock().is_cluster_silent()
+    }
+
     fn wait_until(&self, is_done: impl Fn(&MountMachine) -> bool, patience: Duration) -> bool {
         let began = Instant::now();
         while !is_done(&self.lock()) {

@@ -234,22 +234,26 @@ pub(crate) fn take_away(mounted: &fuse::Mounted, client: &Client) -> Result<(), 
     Ok(())
 }
 
-/// Ends the session of a mount that is gone, after its last changes have reached the cluster.
-/// `take_signal` returns whether a signal has come that was not taken yet.
+/// Ends the session of a mount that is gone, after its last changes have reached the cluster. Over a slow link, that may
+/// take any time. `take_signal` returns whether a signal has come that was not taken yet.
 pub(crate) fn leave(client: &Client, mountpoint: &Path, take_signal: impl Fn() -> bool) -> Result<(), Failure> {
     const SILENTLY: Duration = Duration::from_secs(1);
     const PATIENCE: Duration = Duration::from_secs(30);
     const LOOK_EVERY: Duration = Duration::from_millis(50);
-    let began = Instant::now();
+    let mut heard = Instant::now();
     if !client.drain(SILENTLY) {
         // Only a signal after the warning gives changes up. A terminal that closes may send several at once.
         while take_signal() {}
         complain!(
-            "waiting up to {} s for the cluster to confirm the last changes in {}. Ctrl-C or SIGTERM gives them up",
-            PATIENCE.as_secs(),
-            mountpoint.display()
+            "waiting for the cluster to confirm the last changes in {}. Ctrl-C, SIGTERM or {} s without an answer gives them up",
+            mountpoint.display(),
+            PATIENCE.as_secs()
         );
-        while !client.drain(LOOK_EVERY) && began.elapsed() < PATIENCE && !take_signal() {}
+        while !client.drain(LOOK_EVERY) && heard.elapsed() < PATIENCE && !take_signal() {
+            if !client.is_cluster_silent() {
+                heard = Instant::now();
+            }
+        }
     }
     let is_settled = client.settle();
     client.say_goodbye();

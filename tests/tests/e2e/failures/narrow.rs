@@ -1,6 +1,10 @@
 //! Slow links: a transfer that takes long goes through, and is not begun again and again.
 
-use baton_tests::harness::{Cluster, Mount};
+use crate::semantics::ahead::held_file;
+use baton_tests::harness::{Cluster, Mount, Narrow, sh};
+use rustix::fs::OFlags;
+use rustix::process::Signal;
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 /// 1.3 Mbit/s: a MiB takes 6.5 s from the mount to its node, and as long from there to the other nodes. Each of these
@@ -21,4 +25,17 @@ fn a_write_of_a_mebibyte_goes_over_a_way_that_takes_it_in_seconds() {
     assert!(took > Duration::from_secs(10), "the link is not slow: {took:?}");
     assert!(took < Duration::from_secs(60), "the transfer was restarted: {took:?}");
     assert!(std::fs::read(Mount::start_with(&second, &["-o", "stay"]).path("file")).unwrap() == bytes);
+}
+
+/// A mount that ends gives its last changes up after 30 s of silence.
+#[test]
+fn a_mount_that_ends_sends_its_last_changes_however_long_that_takes() {
+    const BYTES: usize = 33 * BYTES_A_SECOND as usize;
+    let cluster = Cluster::start();
+    let way = Narrow::to(cluster.address(cluster.leader()), BYTES_A_SECOND);
+    let mut writer = Mount::start_with(&way.address(), &["-o", "stay"]);
+    held_file(&cluster, &writer, "file", OFlags::empty()).write_all(&vec![b'x'; BYTES]).unwrap();
+    writer.process().signal(Signal::TERM);
+    assert!(writer.process().wait_for_end(Duration::from_secs(120)).success(), "{}", writer.process().said());
+    assert_eq!(sh(cluster.mount().dir(), "tr -d . < file | wc -c"), format!("{BYTES}\n"));
 }

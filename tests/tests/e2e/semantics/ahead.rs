@@ -348,7 +348,7 @@ fn a_mount_says_that_it_waits_for_its_last_changes_and_another_signal_gives_them
     let mut a = mount(&cluster.addresses(), "fsync");
     drop(stop_nodes_and_write(&mut cluster, &a));
     a.process().signal(Signal::TERM);
-    a.process().wait_for_line("baton: waiting up to 30 s", PATIENCE);
+    a.process().wait_for_line("baton: waiting for the cluster to confirm", PATIENCE);
     assert!(a.process().is_running());
     a.process().signal(Signal::TERM);
     assert!(!a.process().wait_for_end(Duration::from_secs(10)).success());
