@@ -120,9 +120,9 @@ impl Calls {
         self.running.range(..=up_to).any(|(_, running)| reads(&running.call))
     }
 
-    /// Whether the kernel is writing a mapped page of a file back, and that write has to go through the nodes.
+    /// Whether the kernel is writing a mapped page of a file back.
     pub(super) fn is_writing_back(&self, ino: Ino) -> bool {
-        self.iter().any(|(id, running)| running.call.writes_mapped() == Some(ino) && !self.parked.contains(&id))
+        self.running.values().any(|running| running.call.writes_mapped() == Some(ino))
     }
 
     /// Returns the oldest call that may still open an object.

@@ -21,7 +21,7 @@ impl Script {
     }
 
     /// Answers the question for the terms, this many seconds after the first one.
-    fn grant_terms(&mut self, seconds: i64) {
+    pub(super) fn grant_terms(&mut self, seconds: i64) {
         let question = |message| if let ToNode::Ask { id, .. } = message { Some(id) } else { None };
         let id = self.told().into_iter().find_map(question).expect("the mount asks for the terms");
         let date = Stamp { secs: TODAY.secs + seconds, ..TODAY };

@@ -80,6 +80,11 @@ impl Script {
         forgotten
     }
 
+    fn writes_back(&mut self) -> CallId {
+        let data = Bytes::from_static(b"x");
+        self.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true })
+    }
+
     fn returned(&mut self) -> bool {
         self.told().contains(&ToNode::Returned(vec![WHOLE]))
     }
@@ -241,8 +246,7 @@ fn a_file_that_another_mount_changed_a_moment_ago_shows_no_pages() {
 #[test]
 fn the_kernel_is_not_told_to_forget_pages_that_it_is_writing() {
     let mut s = with_a_page();
-    let data = Bytes::from_static(b"x");
-    s.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true });
+    s.writes_back();
     s.out.clear();
     s.says(ToMount::Recall(vec![WHOLE]));
     assert_eq!(s.forgets_pages(), [], "the notice and the write would wait for each other");
@@ -265,8 +269,7 @@ fn pages_that_the_kernel_turns_out_to_write_stay_until_it_wrote_them_all() {
     let mut s = with_a_page();
     s.says(ToMount::Recall(vec![WHOLE]));
     let told = std::mem::take(&mut s.out);
-    let data = Bytes::from_static(b"x");
-    s.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true });
+    s.writes_back();
     s.out = told;
     assert_eq!(s.forgets_pages(), []);
     s.out.clear();
@@ -279,8 +282,7 @@ fn a_copy_goes_back_though_the_kernel_has_to_write_a_page_before_it_forgets_it()
     let mut s = with_a_page();
     s.says(ToMount::Recall(vec![WHOLE]));
     s.forgot(WHOLE, true);
-    let data = Bytes::from_static(b"x");
-    s.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true });
+    s.writes_back();
     s.out.clear();
     s.wait(10_000);
     assert!(s.returned(), "the write waits for that");
@@ -290,11 +292,30 @@ fn a_copy_goes_back_though_the_kernel_has_to_write_a_page_before_it_forgets_it()
 fn a_copy_goes_back_during_a_mapped_write_though_a_reader_shows_the_pages() {
     let mut s = with_a_page();
     assert_eq!(s.opens(false).0.pages, Pages::Fresh);
-    let data = Bytes::from_static(b"x");
-    s.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true });
+    s.writes_back();
     s.says(ToMount::Recall(vec![WHOLE]));
     s.forgot(WHOLE, true);
     assert!(s.returned(), "the write waits for that");
+}
+
+#[test]
+fn a_copy_goes_back_while_a_mapped_write_waits_for_a_delegation() {
+    let mut s = with_a_page();
+    assert_eq!(s.opens(false).0.pages, Pages::Fresh);
+    s.mount.set_durable(Durable::Fsync);
+    s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: true });
+    let written = |number| (number, Reply::Done(Answer::Written { offset: 0, attr: attr(5) }));
+    s.writes_back();
+    s.grant_terms(0);
+    let second = s.writes_back();
+    s.says(ToMount::Replies(vec![written(1), (2, Reply::Done(Answer::Reserved(Ino(100)))), written(3)]));
+    assert!(s.has_answered(second));
+    s.writes_back();
+    let asks = |message: &ToNode| matches!(message, ToNode::Commands(sent) if matches!(sent[0].op, Op::Delegate(_)));
+    assert!(s.told().iter().any(asks));
+    s.says(ToMount::Recall(vec![WHOLE]));
+    s.forgot(WHOLE, true);
+    assert!(s.returned(), "the delegation waits for that");
 }
 
 /// The kernel writes changed pages before it forgets them, and would wait for ever if nobody answers.
