@@ -211,7 +211,7 @@ impl Delegations {
             let records = delegation::decode(&records)?;
             let has_written = matches!(*answer, Answer::Written { .. }) && !records.is_empty();
             self.records.keep(records, now);
-            if let (true, Op::Write(write)) = (has_written, op.plain()) {
+            if has_written && let Op::Write(write) = op.plain() {
                 self.records.was_written(write.ino);
             }
             reply = Reply::Done(*answer);

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::limits::SWEPT_AT_ONCE;
+use crate::meta::ops::ReadDir;
 use crate::token::{Mode, Say};
-use crate::types::Object;
+use crate::types::{Cookie, Object};
 
 const A: Conn = Conn(31);
 const B: Conn = Conn(32);
@@ -269,6 +270,28 @@ fn unused_tokens_go_back() {
     for id in cluster.peers.keys() {
         assert_eq!(cluster.machine(*id).status().tokens.known, 0, "node {id}");
     }
+}
+
+#[test]
+fn a_listing_that_has_waited_for_tokens_shows_what_was_applied_meanwhile() {
+    let mut cluster = in_a_tree(3);
+    let ([node, _], leader) = (cluster.followers(), cluster.leader());
+    cluster.attach_at(node, A);
+    let session = cluster.attach_at(leader, B);
+    cluster.renew_at(node, A);
+    cluster.no_appends.insert(node);
+    cluster.makes(leader, B, session, 1);
+    let query = ReadDir { ino: Ino::ROOT, after: Cookie(0), max: 10, attrs: true }.into();
+    cluster.says_at(node, A, ToNode::Guess { id: 1, query });
+    assert_eq!(cluster.told(A), []);
+
+    cluster.no_appends.clear();
+    cluster.attach_at(leader, Conn(33));
+    let listed = |message| match message {
+        ToMount::Answer { reply: Reply::Done(Answer::Listing { entries, .. }), .. } => Some(entries.len()),
+        _ => None,
+    };
+    assert_eq!(cluster.told(A).into_iter().find_map(listed), Some(1));
 }
 
 /// A token comes with a log index. A question that comes at the same moment is not answered from an older state.
