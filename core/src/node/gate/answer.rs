@@ -39,7 +39,7 @@ impl Gate {
     fn answer_or_pass_on(
         &mut self,
         (conn, id, wants): (Conn, u64, Wants),
-        (cred, query, draft): (Cred, Query, Option<Draft>),
+        (cred, query, draft): (Cred, Query, Option<Box<Draft>>),
         until: u64,
         here: &Here,
         out: &mut Outbox,

@@ -31,10 +31,10 @@ impl Gate {
         &mut self,
         conn: Conn,
         (cred, query, keep): (&Cred, &Query, bool),
-        draft: Option<Draft>,
+        draft: Option<Box<Draft>>,
         here: &Here,
         out: &mut Outbox,
-    ) -> Result<(Reply, Vec<Fact>), Option<Draft>> {
+    ) -> Result<(Reply, Vec<Fact>), Option<Box<Draft>>> {
         let now = here.mono();
         let is_for_here =
             self.tokens.is_in_tree() && (keep || query.subject().is_some_and(|ino| self.tokens.holds(ino)));
@@ -65,7 +65,7 @@ impl Gate {
             return Err(None);
         }
         if !lacks.is_empty() || now >= self.copies_last_until(here) {
-            return Err(keep.then_some(Draft { reply, facts, read_at, lacks }));
+            return Err(keep.then(|| Box::new(Draft { reply, facts, read_at, lacks })));
         }
         out.load.keys += facts.len();
         let facts = if keep { self.lend(conn, facts, CopyUse::of(query), here) } else { Vec::new() };

@@ -37,7 +37,7 @@ pub(super) struct Listing {
     pub(super) wants: Wants,
     pub(super) cred: Cred,
     pub(super) query: Query,
-    pub(super) draft: Draft,
+    pub(super) draft: Box<Draft>,
     /// The leader is asked if the tokens have not come by then.
     pub(super) until: u64,
 }
