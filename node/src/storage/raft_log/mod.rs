@@ -36,6 +36,9 @@ use engine::{
 };
 use raft_engine::{Command, Engine, LogBatch};
 use recover::{CONTRADICTION, recover_apart};
+use rustix::io::Errno;
+use std::fs::File;
+use std::io::Seek;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -165,14 +168,31 @@ impl RaftLog {
 
 /// Syncs all files before they are read.
 fn sync_all(dir: &Path) -> std::io::Result<()> {
+    let mut newest = None;
     for file in std::fs::read_dir(dir)? {
         let path = file?.path();
         if path.extension().is_some_and(|kind| kind == "raftlog") {
-            sync_and_uncache(&std::fs::File::open(path)?)?;
+            sync_and_uncache(&File::open(&path)?)?;
+            newest = newest.max(Some(path));
         }
+    }
+    if let Some(path) = newest {
+        cut_unreadable_end(File::options().read(true).write(true).open(path)?)?;
     }
     // A file that was about to be recycled may have a new name.
     sync_folder(dir)
+}
+
+/// Ends a file at its first unreadable byte. ext4 refuses to read new blocks whose sync has failed. The engine reads
+/// ahead, and would cut off the last good batch too.
+fn cut_unreadable_end(mut file: File) -> std::io::Result<()> {
+    match std::io::copy(&mut file, &mut std::io::sink()) {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => {
+            let readable = file.stream_position()?;
+            file.set_len(readable)
+        }
+        read => read.map(drop),
+    }
 }
 
 #[cfg(test)]
