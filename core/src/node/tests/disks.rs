@@ -247,7 +247,6 @@ fn a_node_that_lost_its_disk_votes_only_when_what_it_caught_up_with_is_durable()
     assert!(cluster.machine(lost).status().member);
 }
 
-/// Seed 4015343: the node got everything as a snapshot, and Raft had nothing more to send to it.
 /// A node that has lost its disk, and hears from a new leader only what a test says.
 struct Emptied {
     cluster: Cluster,
@@ -304,6 +303,7 @@ fn a_heartbeat_commits_nothing_on_a_node_that_has_not_caught_up() {
     assert_eq!(node.hears(MessageType::MsgHeartbeat, &[], 2).committed(), 0);
 }
 
+/// Seed 4015343: the node got everything as a snapshot, and Raft had nothing more to send to it.
 #[test]
 fn a_node_that_fetched_all_there_is_votes_though_nothing_follows() {
     let mut cluster = Cluster::formed();
