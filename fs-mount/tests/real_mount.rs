@@ -243,7 +243,7 @@ fn a_mount_point_is_used_once_and_given_back() {
     drop(open);
     // The kernel may close a file a moment after close(2) returned.
     while let Err(error) = fs.mounted.unmount() {
-        assert!(matches!(error, MountError::Busy(_) | MountError::InUseElsewhere(_)), "{error}");
+        assert!(matches!(error, MountError::Busy(_)), "{error}");
         std::thread::yield_now();
     }
     fs.mounted.join().unwrap();
