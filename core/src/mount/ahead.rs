@@ -18,7 +18,8 @@
 //! * at most [`UNDER_WAY_MAX`] guesses are unanswered;
 //! * one question of a program causes at most [`DIRECTORIES_AHEAD`] guesses.
 
-use super::call::CallId;
+use super::copies::Copies;
+use super::session::Question;
 use super::under_way::NOBODY;
 use crate::limits::LISTING_MAX;
 use crate::meta::ops::ReadDir;
@@ -59,8 +60,6 @@ pub(super) struct Ahead {
     streak: usize,
     /// The memory for the pages that are listed ahead.
     pub(super) room: usize,
-    /// Whether the cache is so full that new copies will soon push others out.
-    pub(super) is_crowded: bool,
     /// The number of directories that may still be listed for the walk.
     credit: usize,
     pages: VecDeque<Page>,
@@ -121,7 +120,8 @@ impl Ahead {
     }
 
     /// Notes an answer of the node. An answer without copies starts no guesses, because these would bring none either.
-    pub(super) fn answered(&mut self, call: CallId, query: &Query, reply: &Reply, facts: &[Fact], now: u64) {
+    pub(super) fn answered(&mut self, asked: &Question, reply: &Reply, facts: &[Fact], copies: &Copies, now: u64) {
+        let (call, query) = (asked.call, &asked.query);
         self.under_way -= usize::from(call == NOBODY);
         let name = facts.iter().find_map(|fact| match &fact.record {
             Record::Value(_, Some(Value::Entry(entry))) | Record::File(entry, _) => Some(entry.cookie),
@@ -130,7 +130,7 @@ impl Ahead {
         let run =
             self.running.take_if(|run| call == NOBODY && matches!(query, Query::ReadDir(list) if *list == run.listing));
         match (query, reply, name) {
-            (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, now),
+            (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, copies, now),
             (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, end }), Some(_)) => {
                 // A single missing page means only that one of its files has changed.
                 self.streak = if self.ended == Some((list.ino, list.after)) { self.streak + 1 } else { 0 };
@@ -147,7 +147,7 @@ impl Ahead {
         }
     }
 
-    fn looked_up(&mut self, dir: Ino, name: Cookie, now: u64) {
+    fn looked_up(&mut self, dir: Ino, name: Cookie, copies: &Copies, now: u64) {
         // Listings go from high cookies to low ones.
         let after = Cookie((name.0 + 1).next_multiple_of(LISTING_MAX as u64));
         let listing = ReadDir { ino: dir, after, max: LISTING_MAX as u32, attrs: true };
@@ -160,7 +160,7 @@ impl Ahead {
                 let more = if is_upwards || page.names.iter().rev().is_sorted() { PAGES_AHEAD } else { 0 };
                 let are_apart = page.names.iter().any(|other| other.0.abs_diff(name.0) > CLOSE);
                 page.is_listed =
-                    page.names.len() >= if self.is_crowded && are_apart { NEIGHBOURS_APART } else { NEIGHBOURS };
+                    page.names.len() >= if copies.is_crowded() && are_apart { NEIGHBOURS_APART } else { NEIGHBOURS };
                 self.due = page.is_listed.then_some(Run { listing, more, is_upwards });
             }
             None => {

@@ -88,7 +88,8 @@ impl MountMachine {
     }
 
     pub(super) fn answered(&mut self, id: u64, mut reply: Reply, facts: Vec<Fact>) {
-        let (now, Some(Question { call, query, said, .. })) = (self.now, self.session.answered(id)) else { return };
+        let (now, Some(asked)) = (self.now, self.session.answered(id)) else { return };
+        let Question { call, ref query, said, .. } = asked;
         if let (RENEWAL, Reply::Done(Answer::Terms(terms))) = (call, &reply) {
             self.copies.is_heard(said);
             return self.delegations.terms_came(*terms, now);
@@ -97,20 +98,19 @@ impl MountMachine {
             self.delegations.page_came(reply, now);
             return self.wake();
         }
-        if let (READ_AHEAD, Query::ReadLayout(guess)) = (call, &query) {
+        if let (READ_AHEAD, Query::ReadLayout(guess)) = (call, query) {
             return self.layout_came(guess, reply);
         }
         self.copies.listed(&reply, &facts);
-        self.ahead.is_crowded = self.copies.is_crowded();
-        self.ahead.answered(call, &query, &reply, &facts, now);
+        self.ahead.answered(&asked, &reply, &facts, &self.copies, now);
         let kept = !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
         if self.delegations.complete(&mut reply) {
             // A delegated directory may have changed since the node's answer.
             let records = &self.delegations.records;
             let is_current = !query.subject().is_some_and(|ino| records.holds(ino))
                 && !found(&reply).is_some_and(|ino| records.is_busy(ino))
-                && !self.lists_delegated(&query, &reply);
-            self.cover_answer(&query, &reply);
+                && !self.lists_delegated(query, &reply);
+            self.cover_answer(query, &reply);
             self.go_on(call, |running| running.answered(reply, kept && is_current, now));
         } else {
             self.park(call);
