@@ -23,6 +23,7 @@ impl MountMachine {
     pub(super) fn change(&mut self, id: CallId) {
         let (now, Some(running)) = (self.now, self.calls.get(id)) else { return };
         let (cred, has_command) = (running.cred.clone(), running.command().is_some());
+        let writes_back = running.call.writes_mapped().is_some();
         let Some(op) = running.change() else { return self.put(id) };
         if self.delegations.are_off() {
             return if has_command { self.journal.push(id, cred, op) } else { self.put(id) };
@@ -37,7 +38,7 @@ impl MountMachine {
             return self.finish(id, Err(Errno::EXDEV));
         }
         let used = self.delegations.used_by(&op, &self.copies);
-        if !self.may_change(id, &op, &used) {
+        if !self.may_change(&op, writes_back, &used) {
             return self.park(id);
         }
         match self.delegations.predict((self.session.id(), &cred), &op, &self.handles, now) {
@@ -92,7 +93,7 @@ impl MountMachine {
     }
 
     /// Whether an operation may change the delegated ones among these objects now.
-    fn may_change(&mut self, id: CallId, op: &Op, used: &[Ino]) -> bool {
+    fn may_change(&mut self, op: &Op, writes_back: bool, used: &[Ino]) -> bool {
         let records = &self.delegations.records;
         if used.iter().any(|ino| records.is_busy(*ino)) {
             return false;
@@ -108,7 +109,7 @@ impl MountMachine {
                 return false;
             }
         }
-        self.with_kernel(|kernel, mount| held.iter().all(|ino| kernel.lets_change((id, op), *ino, mount)))
+        self.with_kernel(|kernel, mount| held.iter().all(|ino| kernel.lets_change(op, writes_back, *ino, mount)))
     }
 
     fn change_ahead(&mut self, id: CallId, cred: Cred, Change { answer, replay, records }: Change, mut used: Vec<Ino>) {

@@ -6,7 +6,6 @@
 
 use super::{Context, Kernel, Programs};
 use crate::meta::Op;
-use crate::mount::call::CallId;
 use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::types::{Ino, Object};
@@ -21,11 +20,12 @@ pub(crate) enum Keeps {
 
 impl Kernel {
     /// Has the kernel forget what an operation changes of a delegated object. Returns whether that is done.
-    pub(crate) fn lets_change(&mut self, (id, op): (CallId, &Op), ino: Ino, mount: &mut Context<'_>) -> bool {
+    /// `writes_back` says that the operation writes a mapped page.
+    pub(crate) fn lets_change(&mut self, op: &Op, writes_back: bool, ino: Ino, mount: &mut Context<'_>) -> bool {
         let whole = Object::Whole(ino);
         let may_truncate = matches!(op, Op::Create(create) if create.dir != ino);
         let changes_bytes =
-            op.changes_bytes_of() == Some(ino) && !self.updates_its_pages((id, op), ino, mount.programs);
+            op.changes_bytes_of() == Some(ino) && !self.updates_its_pages(op, writes_back, ino, mount.programs);
         if may_truncate || changes_bytes && self.pages.may_have(ino, mount.programs) {
             if mount.copies.cache.holds(&whole) && self.take(&whole, 0, mount) {
                 self.tell(mount);
@@ -48,8 +48,7 @@ impl Kernel {
 
     /// Whether the kernel keeps its pages right by itself during this change: it writes a mapped page back, or truncates
     /// a file whose pages only mappings show. A notice would wait for the change, if a mapped page is dirty.
-    fn updates_its_pages(&self, (id, op): (CallId, &Op), ino: Ino, programs: Programs<'_>) -> bool {
-        let writes_back = programs.calls.get(id).is_some_and(|running| running.call.writes_mapped().is_some());
+    fn updates_its_pages(&self, op: &Op, writes_back: bool, ino: Ino, programs: Programs<'_>) -> bool {
         let truncates =
             matches!(op, Op::SetAttr(_)) && programs.handles.write(ino) && !programs.handles.show_pages(ino);
         (writes_back || truncates) && self.pages.may_have(ino, programs)
