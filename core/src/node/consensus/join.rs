@@ -2,7 +2,8 @@
 //!
 //! A voter that lost its disk has forgotten whom it elected and which entries it acknowledged. If it continued to vote
 //! as if nothing had happened, entries that were committed with its help could be lost. So a node with an empty folder,
-//! or with a log that has lost its end, does not vote until one of two things is certain. Then the node records durably that it is a *member*:
+//! or with a log that has lost its end, does not vote until one of two things is certain. Then the node records
+//! durably that it is a *member*:
 //!
 //! * **In a new cluster**, every node of the configuration, itself included, has said that its log is empty (*fresh*).
 //! * **In an existing one**, a leader has brought this node's log up to the leader's commit index, and all of it is on

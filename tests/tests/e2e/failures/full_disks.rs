@@ -194,6 +194,12 @@ fn disks_filled_to_the_brim_stop_no_program_while_a_majority_has_room_and_readin
 }
 
 /// Without room the log takes nothing and loses nothing, and it goes on when there is some.
+/// Returns a write of one entry with 1 MiB of data.
+fn write(index: u64) -> LogWrite {
+    let data = random(index, 1 << 20).into();
+    LogWrite { entries: vec![Entry { index, term: 1, data, ..Entry::default() }], ..LogWrite::default() }
+}
+
 #[test]
 fn a_log_without_room_is_the_log_it_was() {
     if ran_alone() {
@@ -201,10 +207,6 @@ fn a_log_without_room_is_the_log_it_was() {
     }
     let Some(disk) = SmallDisk::new(120) else { return };
     let dir = disk.path().join("log");
-    let write = |index: u64| {
-        let data = random(index, 1 << 20).into();
-        LogWrite { entries: vec![Entry { index, term: 1, data, ..Entry::default() }], ..LogWrite::default() }
-    };
     let (log, _) = RaftLog::open(&dir).unwrap();
     let mut next = 1;
     for size in [200, 300] {
@@ -230,10 +232,6 @@ fn a_log_without_room_is_the_log_it_was() {
 #[test]
 fn an_entry_whose_sync_has_failed_is_not_in_the_log_after_a_restart() {
     let Some(disk) = ThinDisk::new() else { return };
-    let write = |index: u64| {
-        let data = random(index, 1 << 20).into();
-        LogWrite { entries: vec![Entry { index, term: 1, data, ..Entry::default() }], ..LogWrite::default() }
-    };
     let (log, _) = RaftLog::open(disk.path()).unwrap();
     log.append(&write(1), true).unwrap();
     disk.while_full(|| log.append(&write(2), true).unwrap_err());
