@@ -105,11 +105,10 @@ impl Kernel {
             if !matches!(act, Act::Open { .. }) {
                 self.hear_owner(act, attr, since);
             }
-            if !self.forgot_since(attr.ino, since) {
-                self.pages.see(attr);
-            }
             if matches!(act, Act::Truncate { .. }) {
                 self.pages.truncated(attr);
+            } else if !self.forgot_since(attr.ino, since) {
+                self.pages.see(attr);
             }
         }
         if let Ok(Done::Opened { attr, .. }) = outcome {

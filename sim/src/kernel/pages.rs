@@ -43,12 +43,13 @@ impl Pages {
         }
     }
 
-    /// Takes the size from the reply to a truncation, and drops the pages. The kernel does so even if a notice has
-    /// overtaken the reply.
+    /// Takes the reply to a truncation, and drops the pages if the size has changed. The kernel does so even if a notice
+    /// has overtaken the reply.
     pub(super) fn truncated(&mut self, attr: &Attr) {
-        self.seen.entry(attr.ino).and_modify(|(size, _)| *size = attr.size);
-        self.drop_all(attr.ino);
-        self.cut.extend(self.pages.keys().filter(|(ino, _)| *ino == attr.ino));
+        if self.seen.insert(attr.ino, (attr.size, attr.mtime)).is_none_or(|(size, _)| size != attr.size) {
+            self.drop_all(attr.ino);
+            self.cut.extend(self.pages.keys().filter(|(ino, _)| *ino == attr.ino));
+        }
     }
 
     /// Notes that a file was opened; its pages stay only if the mount said so.
