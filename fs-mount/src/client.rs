@@ -465,8 +465,8 @@ impl Client {
 }
 
 impl Forgetting for Weak<Client> {
-    fn can_forget(&self, ino: Ino, part: Part) -> Option<Vec<Part>> {
-        self.upgrade()?.lock().can_forget(ino, part)
+    fn begin_to_forget(&self, ino: Ino, part: Part) -> Option<Vec<Part>> {
+        self.upgrade()?.lock().begin_to_forget(ino, part)
     }
 
     fn forgot(&self, what: Forget, knew: bool) {

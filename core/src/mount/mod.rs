@@ -206,11 +206,11 @@ impl MountMachine {
         is_busy || self.kernel.is_waiting(self.copies.lease.ends_soon(self.now))
     }
 
-    /// Returns the pieces of this part that the kernel can forget right now without waiting for an answer of this
-    /// mount; `None` if the pages of this file are to stay for now.
-    pub fn can_forget(&self, ino: Ino, part: Part) -> Option<Vec<Part>> {
+    /// Begins the next step of a notice about pages. Returns the pieces of this part that the kernel can forget right
+    /// now without waiting for an answer of this mount; `None` if the pages of this file are to stay for now.
+    pub fn begin_to_forget(&mut self, ino: Ino, part: Part) -> Option<Vec<Part>> {
         let is_silent = self.hearing.is_silent(self.now);
-        self.kernel.can_forget(ino, part, Programs { calls: &self.calls, handles: &self.handles, is_silent })
+        self.kernel.begin_to_forget(ino, part, Programs { calls: &self.calls, handles: &self.handles, is_silent })
     }
 
     /// Whether closing a descriptor of this open file can neither release a lock nor report a lost write.
@@ -235,9 +235,7 @@ impl MountMachine {
         if let Some(outcome) = self.locks.settle(&call).or_else(|| self.settle_sync(&call)) {
             return self.respond(id, outcome, Valid::default());
         }
-        if let Some(ino) = call.writes_mapped() {
-            self.with_kernel(|kernel, mount| kernel.writes_mapped(ino, mount));
-        }
+        self.kernel.call_begins(id, &call, self.now);
         self.calls.begin(id, cred, call, self.now);
         self.go_on(id, |_| Next::Run);
     }

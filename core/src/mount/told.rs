@@ -37,7 +37,7 @@ pub enum Forget {
     /// The old name of a directory that another mount moved. The kernel must drop it.
     Location(Ino, Name),
     Attr(Ino),
-    /// Parts of a file, as far as [`MountMachine::can_forget`](crate::mount::MountMachine::can_forget) allows. The
+    /// Parts of a file, as far as [`begin_to_forget`](crate::mount::MountMachine::begin_to_forget) allows. The
     /// kernel takes these notices in the order of their numbers.
     Pages {
         ino: Ino,

@@ -38,9 +38,9 @@ pub struct Kept {
 
 /// The mount that sends notices to its kernel.
 pub trait Forgetting: Send + Sync + 'static {
-    /// Returns the pieces of this part of a file that the kernel can forget now without waiting for this process, or
-    /// `None` if the file's pages are to stay.
-    fn can_forget(&self, ino: Ino, part: Part) -> Option<Vec<Part>>;
+    /// Announces a notice about a part of a file. Returns the pieces that the kernel can forget now without waiting for
+    /// this process, or `None` if the file's pages are to stay.
+    fn begin_to_forget(&self, ino: Ino, part: Part) -> Option<Vec<Part>>;
 
     /// Reports that the kernel has carried out a notice, and whether the kernel knew the object. In a notice about
     /// pages, only the pages that stayed are left.
@@ -168,7 +168,7 @@ impl Device {
     fn tell_pages(&self, ino: Ino, parts: &mut Vec<Part>, mount: &impl Forgetting) -> Result<Did, Errno> {
         while let Some((from, to)) = parts.pop() {
             let step = if to == u64::MAX { to } else { to.min(from + STEP.max((to - from) / STEPS_MAX)) };
-            let Some(now) = mount.can_forget(ino, (from, step)) else {
+            let Some(now) = mount.begin_to_forget(ino, (from, step)) else {
                 parts.push((from, to));
                 break;
             };

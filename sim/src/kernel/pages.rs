@@ -92,15 +92,19 @@ impl Pages {
         self.queue.push_back(what);
     }
 
-    /// Handles the next notice. `can_forget` asks the mount; `keeps`: the kernel keeps the pages by mistake.
-    pub(crate) fn handle_notice(&mut self, can_forget: impl Fn(Ino, Part) -> Option<Vec<Part>>, keeps: bool) -> Notice {
+    /// Handles the next notice. `begin` asks the mount; `keeps`: the kernel keeps the pages by mistake.
+    pub(crate) fn handle_notice(
+        &mut self,
+        mut begin: impl FnMut(Ino, Part) -> Option<Vec<Part>>,
+        keeps: bool,
+    ) -> Notice {
         let Some(Forget::Pages { ino, mut parts, notice }) = self.queue.front().cloned() else {
             return Notice::Nothing;
         };
         // A waiting notice is already in the kernel, so the mount is not asked again.
         let now: Option<Vec<_>> = match self.waits {
             true => Some(vec![parts.clone()]),
-            false => parts.iter().map(|part| can_forget(ino, *part)).collect(),
+            false => parts.iter().map(|part| begin(ino, *part)).collect(),
         };
         if let Some(now) = now.map(|now| now.concat()) {
             self.waits = self.is_any_being_read(ino, &now);

@@ -154,10 +154,10 @@ impl Computer {
     }
 
     /// Handles the next notice about pages.
-    pub(super) fn forget_pages(&mut self, scene: &mut Scene, shell: &Shell) -> Option<Input> {
-        let machine = shell.machine()?;
+    pub(super) fn forget_pages(&mut self, scene: &mut Scene, shell: &mut Shell) -> Option<Input> {
+        let machine = shell.machine_mut()?;
         let keeps = scene.plan.planted == Some(Planted::PagesKept);
-        match self.kernel.pages.handle_notice(|ino, part| machine.can_forget(ino, part), keeps) {
+        match self.kernel.pages.handle_notice(|ino, part| machine.begin_to_forget(ino, part), keeps) {
             Notice::Nothing => None,
             Notice::Waits => {
                 scene.after(500, Event::ForgetPages(self.mount, shell.incarnation()));

@@ -152,7 +152,7 @@ impl Mount {
     /// Has the kernel handle its next notice about pages.
     pub(crate) fn forget_pages(&mut self, scene: &mut Scene, incarnation: Incarnation) {
         if self.is_still(incarnation) {
-            let next = self.computer.forget_pages(scene, &self.shell);
+            let next = self.computer.forget_pages(scene, &mut self.shell);
             self.go_on(scene, next);
         }
     }

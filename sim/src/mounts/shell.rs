@@ -96,6 +96,10 @@ impl Shell {
         self.machine.as_ref()
     }
 
+    pub(super) fn machine_mut(&mut self) -> Option<&mut MountMachine> {
+        self.machine.as_mut()
+    }
+
     pub(super) fn session(&self) -> Option<SessionId> {
         self.machine.as_ref().and_then(|machine| machine.session())
     }

@@ -85,7 +85,7 @@ impl Kernel {
             self.pages_read(id, ino, part, mount);
         }
         if let Some(ino) = call.writes_mapped() {
-            self.writes_mapped(ino, mount);
+            self.pages.writes_mapped(ino, mount.now);
         }
         self.tell(mount);
     }

@@ -1,7 +1,7 @@
 //! Pages go to the kernel under a copy of their file: the rules that join [`pages`](super::pages) and copies.
 
 use super::{Context, Kernel, Programs};
-use crate::mount::call::CallId;
+use crate::mount::call::{Call, CallId};
 use crate::mount::copies::Copies;
 use crate::mount::told::Part;
 use crate::types::{Ino, Object};
@@ -47,15 +47,19 @@ impl Kernel {
         }
     }
 
-    /// Notes that the kernel begins or ends writing a mapped page. The kernel cannot forget the page before that is
-    /// done, and the write may have to wait for this mount's own copy. So the pages stay for a while without one
-    /// (docs/semantics).
-    pub(crate) fn writes_mapped(&mut self, ino: Ino, mount: &mut Context<'_>) {
-        self.pages.writes_mapped(ino, mount.now);
-        if self.pages.keeps_mapped(ino, mount.programs)
+    /// Notes a new call, for which the kernel may have pages locked.
+    ///
+    /// A read of pages that are being forgotten still belongs to the leaving copy. A mapped write may have to wait for
+    /// this mount's own copy, so the file's pages stay for a while without one (docs/semantics).
+    pub(crate) fn call_begins(&mut self, id: CallId, call: &Call, now: u64) {
+        if let Some((ino, part)) = call.reads_pages()
+            && self.pages.is_forgetting(ino, part)
             && let Some(leaving) = self.leaving.get_mut(&Object::Whole(ino))
         {
-            leaving.pages = 0;
+            leaving.reads = leaving.reads.max(id);
+        }
+        if let Some(ino) = call.writes_mapped() {
+            self.pages.writes_mapped(ino, now);
         }
     }
 
@@ -71,9 +75,7 @@ impl Kernel {
         self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
     }
 
-    /// Returns the pieces of this part that the kernel can forget right now without waiting for an answer of this
-    /// mount; `None` if the pages of this file are to stay for now.
-    pub(crate) fn can_forget(&self, ino: Ino, part: Part, programs: Programs<'_>) -> Option<Vec<Part>> {
-        self.pages.can_forget(ino, part, programs)
+    pub(crate) fn begin_to_forget(&mut self, ino: Ino, part: Part, programs: Programs<'_>) -> Option<Vec<Part>> {
+        self.pages.begin_to_forget(ino, part, programs)
     }
 }

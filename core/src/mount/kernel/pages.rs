@@ -18,7 +18,9 @@
 //! and takes no other notice in the meantime. If this process is killed then, the kernel and the dying process wait for
 //! each other for ever. Therefore:
 //! * the kernel is told to forget the parts that it was given, and no others; parts that it is reading again are left
-//!   out ([`Pages::can_forget`]) and checked when they have arrived;
+//!   out ([`Pages::begin_to_forget`]) and checked when they have arrived;
+//! * a read may still lock a page just before the notice gets there. That read does not wait for a new copy, because
+//!   the old one cannot go back before it ends;
 //! * a file that a program has open for writing keeps its pages while the cluster is silent: the program may have
 //!   changed them through a mapping, and the kernel would have to write them first.
 //!
@@ -55,6 +57,8 @@ pub(super) struct Pages {
     /// order.
     sent: u64,
     done: u64,
+    /// The part that the kernel is forgetting at this moment.
+    forgetting: Option<(Ino, Part)>,
     /// The files of which the kernel wrote mapped pages, and when it last did.
     mapped: BTreeMap<Ino, u64>,
 }
@@ -118,7 +122,7 @@ impl Pages {
 
     /// Notes that the kernel carried out this notice and all before it, and kept these parts.
     pub(super) fn forgotten(&mut self, ino: Ino, left: Vec<Part>, notice: u64) {
-        self.done = self.done.max(notice);
+        (self.done, self.forgetting) = (self.done.max(notice), None);
         left.into_iter().for_each(|part| self.give(ino, part));
         if self.files.get(&ino).is_some_and(|file| file.given.is_empty() && file.notice <= self.done) {
             self.files.remove(&ino);
@@ -136,12 +140,12 @@ impl Pages {
         !(self.keeps_mapped(ino, programs) || programs.is_silent && programs.handles.write(ino))
     }
 
-    /// Returns the pieces of this part that the kernel can forget right now without waiting for an answer of this
-    /// mount; `None` if the pages of this file are to stay for now.
-    pub(super) fn can_forget(&self, ino: Ino, part: Part, programs: Programs<'_>) -> Option<Vec<Part>> {
+    /// See [`MountMachine::begin_to_forget`](crate::mount::MountMachine::begin_to_forget).
+    pub(super) fn begin_to_forget(&mut self, ino: Ino, part: Part, programs: Programs<'_>) -> Option<Vec<Part>> {
         if !self.may_forget(ino, programs) {
             return None;
         }
+        self.forgetting = Some((ino, part));
         let mut left = Parts::default();
         left.add(part);
         let being_read = |running: &Running| running.call.reads_pages().filter(|(of, _)| *of == ino);
@@ -149,6 +153,11 @@ impl Pages {
             left.remove(part);
         }
         Some(left.into_list())
+    }
+
+    /// Whether a notice may wait for the read of this part.
+    pub(super) fn is_forgetting(&self, ino: Ino, (from, to): Part) -> bool {
+        self.forgetting.is_some_and(|(of, (start, end))| of == ino && start < to && from < end)
     }
 }
 

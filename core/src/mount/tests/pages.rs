@@ -69,8 +69,8 @@ impl Script {
         let mut forgotten = Vec::new();
         for what in self.forgets() {
             if let Forget::Pages { ino, mut parts, notice } = what {
-                let can_forget = |part: &Part| self.mount.can_forget(ino, *part);
-                if let Some(now) = parts.iter().map(can_forget).collect::<Option<Vec<_>>>() {
+                let begin = |part: &Part| self.mount.begin_to_forget(ino, *part);
+                if let Some(now) = parts.iter().map(begin).collect::<Option<Vec<_>>>() {
                     parts.clear();
                     forgotten.extend(now.concat());
                 }
@@ -134,6 +134,27 @@ fn programs_that_go_on_reading_do_not_keep_a_copy_from_going_back() {
     s.begins_to_read(4096);
     s.forgot(WHOLE, true);
     assert!(s.returned());
+}
+
+#[test]
+fn a_read_that_holds_up_a_notice_does_not_wait_for_a_new_copy() {
+    for (at, holds_up) in [(0, true), (4096, false)] {
+        let mut s = with_a_page();
+        s.says(ToMount::Recall(vec![WHOLE]));
+        s.mount.begin_to_forget(Ino(5), page(0));
+        let notices = std::mem::take(&mut s.out);
+        let (call, asked) = s.begins_to_read(at);
+        s.has_bytes(asked, Vec::new());
+        assert_eq!(s.has_answered(call), holds_up);
+
+        let later = std::mem::replace(&mut s.out, notices);
+        s.forgets_pages();
+        s.forgot(WHOLE, true);
+        assert_eq!(s.returned(), !holds_up, "the new page has to be forgotten too");
+        s.out = later;
+        s.forgets_pages();
+        assert_eq!(s.returned(), holds_up);
+    }
 }
 
 #[test]
