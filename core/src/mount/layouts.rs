@@ -152,7 +152,7 @@ fn weight(layout: &Layout) -> usize {
     2 * (size_of::<(Window, Layout)>() + size_of_val(&layout.pieces[..])) + inline_bytes(layout) as usize
 }
 
-fn inline(bytes: Bytes) -> Piece {
+pub(super) fn inline(bytes: Bytes) -> Piece {
     Piece { len: bytes.len() as u64, source: PieceSource::Inline(bytes) }
 }
 
@@ -165,7 +165,7 @@ fn first_bytes(pieces: Vec<Piece>) -> Vec<u8> {
     bytes
 }
 
-fn part_of(piece: &Piece, skipped: u64, len: u64) -> Piece {
+pub(super) fn part_of(piece: &Piece, skipped: u64, len: u64) -> Piece {
     let mut source = piece.source.clone();
     match &mut source {
         PieceSource::Zeros => {}

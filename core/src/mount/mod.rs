@@ -25,8 +25,8 @@
 //! happen next. A part may use those to its left:
 //!
 //! ```text
-//!   call, told, io, records, layouts <- under_way, handles, session <- locks, patience, copies, journal
-//!                                    <- kernel, delegations, ahead, read_ahead <- MountMachine
+//!   call, told, io, records, layouts, overlay <- under_way, handles, session <- locks, patience, copies, journal
+//!                                             <- kernel, delegations, ahead, read_ahead <- MountMachine
 //! ```
 //! Invariants:
 //! * commands are numbered without gaps, and each is sent until it is answered; a reply is taken once;
@@ -44,6 +44,7 @@ mod journal;
 mod kernel;
 mod layouts;
 mod locks;
+mod overlay;
 mod patience;
 mod questions;
 mod read_ahead;

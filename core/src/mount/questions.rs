@@ -1,7 +1,8 @@
 //! The way of a question through the machine: the mount answers it by itself, or asks the node.
 //!
 //! The node's state lags behind the mount's own changes of delegated objects. So a question waits until the changes of
-//! its subject are applied, and the mount puts its own attributes of other delegated objects into the answer.
+//! its subject are applied, and the mount puts its own attributes of other delegated objects into the answer. A read
+//! need not wait for writes: see [`overlay`](super::overlay).
 
 use super::MountMachine;
 use super::call::{CallId, Want};
@@ -42,7 +43,9 @@ impl MountMachine {
     }
 
     fn ask_after_journal(&mut self, id: CallId, cred: Cred, query: Query) {
-        if !self.journal.wait(id, query.subject()) {
+        let (overlay, Some(running)) = (self.overlay_for(&query), self.calls.get_mut(id)) else { return };
+        running.overlay = overlay;
+        if running.overlay.is_some() || !self.journal.wait(id, query.subject()) {
             self.ask_for_program(id, cred, query);
         }
     }
@@ -104,7 +107,7 @@ impl MountMachine {
         self.copies.listed(&reply, &facts);
         self.ahead.answered(&asked, &reply, &facts, &self.copies, now);
         let kept = !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
-        if self.delegations.complete(&mut reply) {
+        if self.lay_over(call, query, &mut reply) && self.delegations.complete(&mut reply) {
             // A delegated directory may have changed since the node's answer.
             let records = &self.delegations.records;
             let is_current = !query.subject().is_some_and(|ino| records.holds(ino))

@@ -1,15 +1,17 @@
-//! The way of file data through the machine: guesses go out, and their layouts answer later reads.
+//! The way of file data through the machine: guesses go out, and their layouts answer later reads. So do the mount's
+//! own writes.
 
 use super::MountMachine;
 use super::call::{Call, CallId, parts};
 use super::delegations::Change;
 use super::io::{Output, SliceFault};
+use super::overlay::Overlay;
 use super::read_ahead::{Files, ReadAhead, room};
 use super::under_way::READ_AHEAD;
 use crate::meta::ops::{ReadLayout, Write, WriteAt, WriteData};
 use crate::meta::{Answer, Inode, Key, Op, Query, Value};
 use crate::session::Reply;
-use crate::types::Cred;
+use crate::types::{Cred, Kind};
 use bytes::Bytes;
 
 impl MountMachine {
@@ -48,16 +50,40 @@ impl MountMachine {
         }
     }
 
-    /// Answers a question for a layout, if the mount has the file's inode and the layout of that version.
+    /// Answers a question for a layout, if the mount has the file's inode and the layout of that version, or if the
+    /// journal has all the bytes.
     pub(super) fn known_layout(&mut self, query: &Query) -> Option<Reply> {
         let Query::ReadLayout(read) = query else { return None };
         let answer = |inode: &Inode| self.read_ahead.layouts.answer(read, inode);
         let layout = match self.delegations.records.inode(read.ino) {
-            Some(own) => answer(own),
+            Some(own) if own.kind == Kind::File => answer(own).or_else(|| self.overlay(read, own).alone()),
+            Some(_) => None,
             None if self.journal.has_changes_of(read.ino) => None,
             None => self.copies.answer_by_inode(read.ino, self.now, answer),
         };
         layout.map(|layout| Reply::Done(Answer::Layout(layout)))
+    }
+
+    fn overlay(&self, read: &ReadLayout, file: &Inode) -> Overlay {
+        Overlay::new(read, file, self.journal.writes_to(read.ino))
+    }
+
+    /// Returns the overlay with which a question need not wait for the journal.
+    pub(super) fn overlay_for(&self, query: &Query) -> Option<Overlay> {
+        let Query::ReadLayout(read) = query else { return None };
+        let own = self.delegations.records.inode(read.ino).filter(|_| self.journal.has_only_writes_to(read.ino))?;
+        Some(self.overlay(read, own))
+    }
+
+    /// Lays a call's overlay over the node's answer. Returns `false` if the question has to be asked again, because
+    /// another mount may have changed the file by now.
+    pub(super) fn lay_over(&mut self, call: CallId, query: &Query, reply: &mut Reply) -> bool {
+        let Some(overlay) = self.calls.get_mut(call).and_then(|running| running.overlay.take()) else { return true };
+        if let Reply::Done(Answer::Layout(layout)) = reply {
+            *layout = overlay.over(layout);
+        }
+        let records = &self.delegations.records;
+        query.subject().is_some_and(|file| records.holds(file) && !records.is_busy(file))
     }
 
     pub(super) fn parts_came(&mut self, call: CallId, outcome: Result<Vec<Bytes>, SliceFault>) {

@@ -2,7 +2,7 @@
 //! directories, the [allocated ranges](super::allocation) of files, and the names of [extended attributes](super::xattrs).
 //!
 //! These records are the truth, and the nodes' state follows them. They have neither the bytes of files nor the values
-//! of extended attributes: the mount reads those from a node, when the journal has brought them there.
+//! of extended attributes: the mount finds those in its journal, or at a node.
 
 use super::allocation::{Allocation, is_dense};
 use super::xattrs::Xattrs;

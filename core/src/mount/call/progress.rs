@@ -7,6 +7,7 @@ use crate::meta::locks::InTheWay;
 use crate::meta::ops::{Write, WriteData};
 use crate::meta::{Answer, Op, Query};
 use crate::mount::io::SliceFault;
+use crate::mount::overlay::Overlay;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, NodeId, SessionId, SliceId};
 use bytes::Bytes;
@@ -36,6 +37,8 @@ pub(crate) struct Running {
     /// Everything that came so far, in the order in which the code asks for it.
     known: Vec<Got>,
     pub(crate) want: Option<Want>,
+    /// The mount's own writes that the answer to the call's question may lack.
+    pub(crate) overlay: Option<Overlay>,
     /// The slice being stored.
     slice: Option<SliceId>,
     /// The slices of the last layout in which one was damaged.
@@ -65,6 +68,7 @@ impl Running {
             call,
             known: Vec::new(),
             want: None,
+            overlay: None,
             slice: None,
             damaged: Vec::new(),
             lost_at: None,

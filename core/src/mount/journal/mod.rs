@@ -12,6 +12,7 @@
 //! * the state has a prefix of the mount's changes. So names never get ahead of bytes, whenever the mount dies;
 //! * the reply to a command shows that all earlier ones were applied as predicted.
 
+mod changed;
 mod pace;
 mod uploads;
 
@@ -23,8 +24,9 @@ use crate::meta::Op;
 use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
 use crate::types::{Cred, Ino, NodeId, SliceId};
 use bytes::Bytes;
+use changed::{Changed, Written};
 use pace::Pace;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use uploads::{Upload, Uploads};
 
 #[derive(Default)]
@@ -42,8 +44,7 @@ pub(super) struct Journal {
     pace: Pace,
     /// The data of the writes and extended attributes that were made ahead and are not applied yet.
     bytes: usize,
-    /// The position of each object's last change.
-    changed: BTreeMap<Ino, u64>,
+    changed: Changed,
     /// The calls that wait until a position is applied.
     waiting: BTreeSet<(u64, CallId)>,
 }
@@ -58,6 +59,7 @@ pub(super) struct Entry {
 }
 
 struct Open {
+    ino: Ino,
     end: u64,
     pieces: Vec<Bytes>,
 }
@@ -92,10 +94,12 @@ impl Journal {
 
     /// Adds a change of these objects that the mount has made ahead.
     pub(super) fn record(&mut self, cred: Cred, replay: Replay, inos: impl Iterator<Item = Ino>) {
-        if let Op::Write(Write { at: WriteAt::Offset(offset), data: WriteData::Inline(data), .. }) = &*replay.op {
+        if let Op::Write(Write { ino, at: WriteAt::Offset(offset), data: WriteData::Inline(ref data), .. }) = *replay.op
+        {
             self.bytes += data.len();
             if self.merge(&cred, &replay, data).is_none() {
-                let (bytes, open) = (data.len(), Open { end: offset + data.len() as u64, pieces: vec![data.clone()] });
+                let (bytes, open) =
+                    (data.len(), Open { ino, end: offset + data.len() as u64, pieces: vec![data.clone()] });
                 self.append(JOURNAL, cred, replay.into(), bytes);
                 self.open = Some(open);
             }
@@ -104,7 +108,7 @@ impl Journal {
             self.bytes += bytes;
             self.append(JOURNAL, cred, replay.into(), bytes);
         }
-        self.changed.extend(inos.map(|ino| (ino, self.last)));
+        inos.for_each(|ino| self.changed.note(ino, self.last, self.open.is_some()));
     }
 
     fn append(&mut self, call: CallId, cred: Cred, op: Op, bytes: usize) {
@@ -133,10 +137,10 @@ impl Journal {
     fn close_write(&mut self) {
         let (Some(open), Some(last)) = (self.open.take(), self.unsent.back_mut()) else { return };
         let data = if let [one] = &open.pieces[..] { one.clone() } else { open.pieces.concat().into() };
-        if let Op::Write(write) = last.op.plain()
-            && data.len() > INLINE_WRITE_MAX
-        {
-            self.uploads.add(Upload { position: last.position, file: write.ino, data });
+        let (position, ino) = (last.position, open.ino);
+        self.changed.keep(Written { position, ino, offset: open.end - data.len() as u64, data: data.clone() });
+        if data.len() > INLINE_WRITE_MAX {
+            self.uploads.add(Upload { position, file: ino, data });
             last.lacks_slice = true;
         } else {
             last.set_data(WriteData::Inline(data));
@@ -192,6 +196,26 @@ impl Journal {
             self.applied = sent.position;
             self.bytes -= sent.bytes;
         }
+        self.changed.forget_writes(self.applied);
+    }
+}
+
+/// Reading.
+impl Journal {
+    /// Returns the unapplied writes to a file since its last other change, each with its offset, the newest first.
+    pub(super) fn writes_to(&self, ino: Ino) -> impl Iterator<Item = (u64, &Bytes)> {
+        let open = self.open.iter().filter(move |open| open.ino == ino).flat_map(|open| {
+            open.pieces.iter().rev().scan(open.end, |offset, piece| {
+                *offset -= piece.len() as u64;
+                Some((*offset, piece))
+            })
+        });
+        open.chain(self.changed.writes_to(ino))
+    }
+
+    /// Whether the state lacks writes to a file, and none of its other changes.
+    pub(super) fn has_only_writes_to(&self, ino: Ino) -> bool {
+        self.has_changes_of(ino) && self.changed.last_of(ino).other <= self.applied
     }
 }
 
@@ -204,7 +228,7 @@ impl Journal {
 
     /// Whether the state lacks a change that a program has made. Locks and the commands about delegations do not count.
     pub(super) fn has_changes(&self) -> bool {
-        self.changed.values().any(|position| *position > self.applied)
+        self.changed.after(self.applied).next().is_some()
     }
 
     pub(super) fn has_changes_of(&self, ino: Ino) -> bool {
@@ -213,16 +237,12 @@ impl Journal {
 
     /// Returns the position of an object's last change, unless that is applied.
     pub(super) fn waiting_change_of(&self, ino: Ino) -> Option<u64> {
-        Some(self.last_change_of(ino)).filter(|position| *position > self.applied)
-    }
-
-    fn last_change_of(&self, ino: Ino) -> u64 {
-        self.changed.get(&ino).copied().unwrap_or(0)
+        Some(self.changed.last_of(ino).change).filter(|position| *position > self.applied)
     }
 
     /// Has a call wait until the changes of an object are applied, or all changes. Returns `false` if they are.
     pub(super) fn wait(&mut self, call: CallId, of: Option<Ino>) -> bool {
-        let position = of.map_or(self.last_own, |ino| self.last_change_of(ino));
+        let position = of.map_or(self.last_own, |ino| self.changed.last_of(ino).change);
         if position > self.applied {
             self.flush();
             self.waiting.insert((position, call));
@@ -237,16 +257,15 @@ impl Journal {
     }
 
     pub(super) fn sweep(&mut self) {
-        self.changed.retain(|_, position| *position > self.applied);
+        self.changed.forget_objects(self.applied);
     }
 
     /// Drops everything, because the session is over. Returns the objects whose changes may be lost, and the calls
     /// that waited here.
     pub(super) fn end(&mut self) -> (Vec<Ino>, Vec<CallId>) {
-        self.sweep();
-        let Journal { changed, unsent, waiting, .. } = std::mem::take(self);
+        let Journal { changed, applied, unsent, waiting, .. } = std::mem::take(self);
         let calls = unsent.iter().map(|entry| entry.call).chain(waiting.into_iter().map(|(_, call)| call));
-        (changed.into_keys().collect(), calls.filter(|call| *call != JOURNAL).collect())
+        (changed.after(applied).collect(), calls.filter(|call| *call != JOURNAL).collect())
     }
 }
 

@@ -1,7 +1,8 @@
 use super::pace::PAUSE_MIN_US;
 use super::*;
 use crate::limits::XATTR_VALUE_MAX;
-use crate::meta::ops::{Reserve, SetXattr, XattrHow};
+use crate::meta::ops::{Reserve, SetAttr, SetXattr, XattrHow};
+use crate::meta::testing::SET_NOTHING;
 use crate::types::{SessionId, Stamp, XattrName};
 
 const SLICE: SliceId = SliceId { session: SessionId(1), number: 1 };
@@ -54,6 +55,28 @@ fn nothing_overtakes_a_long_write_and_its_bytes_go_inline_if_no_node_takes_a_sli
         journal.uploaded(SLICE, outcome, 4_000_000);
         assert_eq!(send(&mut journal, 4_000_000), [inline, 0]);
     }
+}
+
+#[test]
+fn reads_find_the_writes_since_the_last_other_change_until_these_are_applied() {
+    let (mut journal, ino) = (Journal::default(), Ino(2));
+    let found = |journal: &Journal| {
+        (
+            Vec::from_iter(journal.writes_to(ino).map(|(offset, data)| (offset, data.len()))),
+            journal.has_only_writes_to(ino),
+        )
+    };
+    write(&mut journal, 2, 0, 9);
+    record(&mut journal, ino, SetAttr { ino, size: Some(0), ..SET_NOTHING });
+    for (ino, offset, len) in [(2, 1, 2), (2, 3, 3), (3, 6, 4), (2, 0, 7), (2, 7, 1)] {
+        write(&mut journal, ino, offset, len);
+    }
+    assert_eq!(found(&journal), (vec![(7, 1), (0, 7), (1, 5)], false));
+    send(&mut journal, 0);
+    journal.replied(3);
+    assert_eq!(found(&journal), (vec![(0, 8)], true));
+    journal.replied(5);
+    assert_eq!(found(&journal), (vec![], false));
 }
 
 #[test]
