@@ -30,7 +30,7 @@ impl MountMachine {
                 return self.ask_after_journal(id, cred, query);
             }
         }
-        if let Some(reply) = self.known_layout(&query) {
+        if let Some(reply) = self.known_layout(&query).or_else(|| self.delegations.known_lock(&query)) {
             return self.go_on(id, |running| running.answered(reply, true, now));
         } else if let Some(reply) = self.copies.answer(&self.delegations.records, &cred, &query, now) {
             self.cover_answer(&query, &reply);

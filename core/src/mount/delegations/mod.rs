@@ -36,9 +36,9 @@ use super::records::Records;
 use crate::limits::{INLINE_WRITE_MAX, RESERVED_AT_ONCE};
 use crate::meta::locks::FileLocks;
 use crate::meta::ops::{Delegate, DelegateLarge, Forward, Replay, Reserve};
-use crate::meta::{Answer, Inode, Key, Memory, Op, Value, delegation};
+use crate::meta::{Answer, Inode, Key, Memory, Op, Query, Step, Txn, Value, delegation};
 use crate::session::Reply;
-use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Version};
+use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Stamp, Version};
 use habits::Habits;
 use handover::Handover;
 use lease::Lease;
@@ -268,6 +268,12 @@ impl Delegations {
         if let Err(dir) = self.loading.page_came(reply, &mut self.records, now) {
             self.give_up(dir, now);
         }
+    }
+
+    /// Answers a question for a conflicting lock, if the mount decides about the locks of that file.
+    pub(super) fn known_lock(&self, query: &Query) -> Option<Reply> {
+        let Query::GetLock(get) = query else { return None };
+        get.run(&mut Txn::new(&self.records, Stamp::default()), &Cred::ROOT).ok().map(Reply::Done)
     }
 
     /// Puts the mount's own attributes of delegated objects into a node's answer. Returns `false` if the mount does

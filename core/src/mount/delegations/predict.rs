@@ -145,7 +145,7 @@ mod tests {
     use super::*;
     use crate::limits::EXTENTS_AT_ONCE;
     use crate::meta::delegation::{self, kept_with};
-    use crate::meta::locks::{FileLocks, LockKind};
+    use crate::meta::locks::{FileLocks, LockKind, LockOwner};
     use crate::meta::ops::*;
     use crate::meta::testing::{SET_NOTHING, World, name};
     use crate::mount::delegations::Delegations;
@@ -324,6 +324,18 @@ mod tests {
         assert_eq!(decide(&mut records, lock(2, Some(7))), None);
         assert_eq!(decide(&mut records, UNLOCK), Some(Answer::Done));
         assert_eq!(decide(&mut records, lock(2, Some(7))), Some(Answer::Done));
+    }
+
+    #[test]
+    fn the_mount_finds_a_conflicting_lock_while_it_decides_about_the_locks() {
+        let mut holder = Delegations { records: locked(), ..Delegations::default() };
+        let by = LockOwner { session: SessionId(1), owner: 2 };
+        let get = GetLock { ino: FILE, by, start: 0, end: 9, exclusive: Some(true) }.into();
+        assert_eq!(holder.known_lock(&get), Some(Reply::Done(Answer::LockedBy(None))));
+        decide(&mut holder.records, Lock { kind: LockKind::Process, ..lock(1, None) }).unwrap();
+        assert!(matches!(holder.known_lock(&get), Some(Reply::Done(Answer::LockedBy(Some(_))))));
+        holder.records.forget_locks(FILE);
+        assert_eq!(holder.known_lock(&get), None);
     }
 
     #[test]
