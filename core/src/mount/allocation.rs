@@ -8,7 +8,8 @@
 //!
 //! Invariant: the ranges do not touch each other, and they count for one version of the content only.
 
-use crate::meta::{Content, Extent, Inode, Key, Value};
+use crate::meta::ops::{SetAttr, Write, WriteAt};
+use crate::meta::{Content, Extent, Inode, Key, Op, Value};
 use crate::types::{Ino, Kind, Version};
 use std::collections::BTreeMap;
 
@@ -16,6 +17,16 @@ use std::collections::BTreeMap;
 /// allocated size is then too large until the nodes report theirs.
 pub(super) fn is_dense(inode: &Inode) -> bool {
     inode.kind != Kind::File || inode.allocated == inode.size && inode.covers == 0
+}
+
+/// Whether an operation leaves a hole at the end of a file that has none so far.
+pub(super) fn makes_first_hole(op: &Op, file: &Inode) -> bool {
+    let start = match *op {
+        Op::Write(Write { at: WriteAt::Offset(offset), .. }) => Some(offset),
+        Op::SetAttr(SetAttr { size, .. }) => size,
+        _ => None,
+    };
+    is_dense(file) && start.is_some_and(|start| start > file.size)
 }
 
 #[derive(Clone)]

@@ -142,6 +142,11 @@ impl Habits {
         self.sweep.emptied.contains(&dir)
     }
 
+    /// Has the next change of an object count as a second one.
+    pub(super) fn expects_change(&mut self, ino: Ino, now: u64) {
+        self.of(ino).changing_until = now + SECOND_CHANGE_US;
+    }
+
     /// Notes a change that waits for the log. Returns whether the mount asks for the object first.
     pub(super) fn asks_for(&mut self, ino: Ino, op: &Op, now: u64) -> bool {
         let at_once = self.is_in_a_sweep(op, now) || self.walked(op, now).is_some();

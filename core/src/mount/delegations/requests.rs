@@ -15,6 +15,7 @@ use super::Delegations;
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::ops::{Delegate, DelegateLarge, Write, WriteData};
 use crate::meta::{Entry, Op};
+use crate::mount::allocation::makes_first_hole;
 use crate::mount::copies::Copies;
 use crate::types::{Ino, Kind};
 use std::cmp::Reverse;
@@ -27,8 +28,11 @@ const LOOKED_AT_MAX: usize = 4 * DELEGATED_AT_ONCE;
 impl Delegations {
     /// Returns the command that asks for the objects of an operation, if that is worth it.
     pub(crate) fn ask_for(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
+        let file = op.changes_bytes_of().and_then(|file| copies.cache.inode(file));
+        let makes_hole = file.is_some_and(|file| makes_first_hole(op, file));
         let subject = match op {
             Op::Write(Write { ino, data: WriteData::Inline(_), .. }) => *ino,
+            Op::SetAttr(set) if makes_hole => set.ino,
             Op::SetAttr(set) => return self.ask_in_walk(set.ino, op, copies, now),
             op => op.names().last()?.0,
         };
@@ -37,10 +41,14 @@ impl Delegations {
             return None;
         }
         // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
-        let lacks_names = !self.records.holds(subject) && !matches!(op, Op::Write(_));
+        let lacks_names = !self.records.holds(subject) && op.changes_bytes_of().is_none();
         let names = if lacks_names { copies.cache.inode(subject)?.size as usize } else { 0 };
         if names > self.loading.page {
             return self.ask_for_large(subject, names, now);
+        }
+        if makes_hole {
+            // This is the last chance: a holder knows only the holes that it has made itself.
+            self.habits.expects_change(subject, now);
         }
         if !self.habits.asks_for(subject, op, now) {
             return None;
