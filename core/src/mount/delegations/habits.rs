@@ -3,9 +3,9 @@
 //! A delegation costs a commit, and its recall another one. So the mount asks for an object at its second change, and
 //! leaves it alone after a recall, twice as long each time.
 //!
-//! For a directory, that pause ends early after a streak of changes that no other mount has interrupted: these have
-//! cost more than a delegation by then. Each recall makes the streak four times as long, unless the delegation had paid
-//! off. A large directory costs more, so it takes a streak in proportion to its size.
+//! That pause ends early after a streak of changes that no other mount has interrupted: these have cost more than a
+//! delegation by then. Each recall makes the streak four times as long, unless the delegation had paid off.
+//! A large directory costs more, so it takes a streak in proportion to its size.
 
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::Op;
@@ -64,7 +64,7 @@ struct Habit {
     asked_until: u64,
     quiet_until: u64,
     recalls: u32,
-    /// This mount's changes of a directory since the last recall, or since another mount's change.
+    /// This mount's changes of names or bytes since the last recall, or since another mount's change.
     streak: usize,
     /// The changes that were made ahead since the last recall.
     served: usize,
@@ -97,8 +97,8 @@ impl Habits {
         self.walk.count(op, now);
         let mut names = op.names();
         names.dedup_by_key(|(dir, _)| *dir);
-        for (dir, _) in names {
-            let Some(habit) = self.of.get_mut(&dir) else { continue };
+        for ino in names.into_iter().map(|(dir, _)| dir).chain(op.changes_bytes_of()) {
+            let Some(habit) = self.of.get_mut(&ino) else { continue };
             habit.streak += 1;
             habit.served += served;
             if now < habit.quiet_until && habit.streak >= STREAK << (2 * (habit.recalls - 1)) {
@@ -233,7 +233,7 @@ fn takes_a_name_away(op: &Op) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::ops::{Mkdir, Rmdir};
+    use crate::meta::ops::{Mkdir, Rmdir, Write, WriteAt, WriteData};
     use crate::meta::testing::SET_NOTHING;
     use crate::types::Name;
 
@@ -271,6 +271,15 @@ mod tests {
         assert_eq!([(); 6].map(|()| pause(&mut habits)), [8, 32, 128, 512, 2_048, 2_048]);
         (0..PAID_OFF).for_each(|_| habits.count_ahead(&mkdir(), 1));
         assert_eq!(pause(&mut habits), 8);
+    }
+
+    #[test]
+    fn a_streak_of_writes_ends_the_pause_of_a_file() {
+        let (mut habits, ino) = (Habits::default(), Ino(3));
+        let write = Write { ino, at: WriteAt::End, data: WriteData::Inline("line".into()), kill_suid: false }.into();
+        habits.leave_alone(ino, 1);
+        let writes = (0..100).take_while(|_| habits.is_quiet(ino, 1).then(|| habits.count(&write, 1)).is_some());
+        assert_eq!(writes.count(), STREAK);
     }
 
     #[test]
