@@ -254,7 +254,7 @@ impl MountMachine {
         let Some(running) = self.calls.get_mut(id) else { return };
         let mut next = step(running);
         while let Next::Run = next {
-            next = running.run(id, self.session.id(), self.now);
+            next = running.run(id, self.session.id(), |ino| self.handles.have(ino), self.now);
         }
         match next {
             Next::AskGroups => self.out.push(Output::Groups { call: id }),

@@ -5,8 +5,8 @@ use super::{Call, Done};
 use crate::limits::{INLINE_WRITE_MAX, READ_MAX, SLICE_MAX};
 use crate::meta::locks::{LockKind, LockOwner};
 use crate::meta::ops::{
-    CancelLock, Create, Fallocate, GetLock, Lock, Open, ReadLayout, Seek, SeekFor, SliceRef, Unlock, Write, WriteAt,
-    WriteData,
+    CancelLock, Create, Fallocate, GetAttr, GetLock, Lock, Open, ReadLayout, Seek, SeekFor, SliceRef, Unlock, Write,
+    WriteAt, WriteData,
 };
 use crate::meta::{Answer, Op, Piece, PieceSource, Query};
 use crate::mount::io::SlicePart;
@@ -124,8 +124,13 @@ fn get_lock(flow: &mut Flow<'_>, get: GetLock) -> Step<Done> {
     Ok(Done::Answer(answer))
 }
 
+/// Opens an object. The nodes refuse a file without a name, because it may be freed at any moment. But it stays while
+/// this mount has it open, and programs reach it through `/proc/PID/fd`. The kernel has checked their rights.
 fn open(flow: &mut Flow<'_>, ino: Ino, read: bool, write: bool, exec: bool) -> Step<Attr> {
-    attr(flow.ask(Open { ino, read, write, exec })?)
+    attr(match flow.ask(Open { ino, read, write, exec }) {
+        Err(Halt::Errno(Errno::ESTALE)) if flow.reopens => flow.ask(GetAttr { ino })?,
+        outcome => outcome?,
+    })
 }
 
 fn make(flow: &mut Flow<'_>, create: &Create) -> Step<Attr> {

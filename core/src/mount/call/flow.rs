@@ -61,13 +61,15 @@ pub(crate) struct Flow<'k> {
     pub(super) call: CallId,
     /// The number of times that the call began anew.
     pub(super) restarts: u32,
+    /// Whether the call opens an object that a program has open at this moment.
+    pub(super) reopens: bool,
 }
 
 pub(super) type Step<T> = Result<T, Halt>;
 
 impl<'k> Flow<'k> {
-    pub(crate) fn new(known: &'k [Got], session: SessionId, call: CallId, restarts: u32) -> Flow<'k> {
-        Flow { known: known.iter(), session, call, restarts }
+    pub(crate) fn new(known: &'k [Got], session: SessionId, call: CallId, restarts: u32, reopens: bool) -> Flow<'k> {
+        Flow { known: known.iter(), session, call, restarts, reopens }
     }
 
     fn next(&mut self, want: impl FnOnce() -> Want) -> Step<&'k Got> {

@@ -9,7 +9,7 @@ use crate::meta::{Answer, Op, Query};
 use crate::mount::io::SliceFault;
 use crate::mount::overlay::Overlay;
 use crate::session::Reply;
-use crate::types::{Cred, Errno, NodeId, SessionId, SliceId};
+use crate::types::{Cred, Errno, Ino, NodeId, SessionId, SliceId};
 use bytes::Bytes;
 
 /// A call that begins anew so often fails.
@@ -84,9 +84,17 @@ impl Running {
     }
 
     /// Runs the call's code from its first line, over everything that is known. The call ends, or names what it needs.
-    pub(crate) fn run(&mut self, id: CallId, session: Option<SessionId>, now: u64) -> Next {
+    /// `is_open` says whether a program has an object open.
+    pub(crate) fn run(
+        &mut self,
+        id: CallId,
+        session: Option<SessionId>,
+        is_open: impl Fn(Ino) -> bool,
+        now: u64,
+    ) -> Next {
         self.want = None;
-        let mut flow = Flow::new(&self.known, session.unwrap_or(SessionId(0)), id, self.restarts);
+        let reopens = matches!(self.call, Call::Open { ino, .. } if is_open(ino));
+        let mut flow = Flow::new(&self.known, session.unwrap_or(SessionId(0)), id, self.restarts, reopens);
         match run(&self.call, &mut flow) {
             Ok(end) => Next::End(Ok(end)),
             Err(Halt::Errno(errno)) => Next::End(Err(errno)),

@@ -197,6 +197,24 @@ fn an_orphan_is_not_freed_before_its_writes_are_applied() {
 }
 
 #[test]
+fn an_orphan_is_opened_again_only_while_it_is_open() {
+    for is_open in [true, false] {
+        let mut s = Script::with_an_orphan();
+        s.out.clear();
+        let call = s.call(Call::Open { ino: ORPHAN, read: true, write: false, exec: false });
+        let question =
+            |message| if let ToNode::Ask { id, query: Query::Open(_), .. } = message { Some(id) } else { None };
+        let id = s.told().into_iter().find_map(question).expect("only the leader may open an orphan");
+        if !is_open {
+            s.call(Call::Release(Handle(1)));
+        }
+        s.out.clear();
+        s.says(ToMount::Answer { id, reply: Reply::Failed(Errno::ESTALE), facts: Vec::new() });
+        assert!(matches!(&s.outcomes()[..], [(ended, outcome)] if *ended == call && outcome.is_ok() == is_open));
+    }
+}
+
+#[test]
 fn an_open_orphan_stays_delegated_during_a_pause() {
     let mut s = Script::with_an_orphan();
     s.wait(1_400_000);
