@@ -14,6 +14,7 @@ mod merging;
 mod put;
 mod repair;
 mod replicas;
+mod scrub;
 mod verify;
 
 use crate::disk::OwnSlices;
@@ -31,6 +32,7 @@ pub(crate) use found::Found;
 pub(crate) use merging::merge;
 pub(crate) use repair::Repair;
 use replicas::Replicas;
+pub(crate) use scrub::scrub;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, RwLock};
 pub(crate) use verify::VerifiedReplica;

@@ -1,6 +1,5 @@
 //! Brings this node's slices in line with the state, at a pace that leaves the disk to the programs. The core decides
-//! which replicas to make and which may go ([`baton_core::upkeep::Repair`]); this module fetches and deletes them, and
-//! reads stored slices back in turn.
+//! which replicas to make and which may go ([`baton_core::upkeep::Repair`]); this module fetches and deletes them.
 
 use super::Slices;
 use crate::disk::OwnSlices;
@@ -23,9 +22,6 @@ const STEP_PAUSE: Duration = Duration::from_millis(5);
 const WALK_PAUSE: Duration = Duration::from_secs(5);
 /// The pause between two walks while there is work left.
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
-/// The bytes that are read back and verified between two walks. This makes about a terabyte in two weeks, and takes no
-/// more than a few percent of a disk's time.
-const SCRUB_BYTES: u64 = 4 << 20;
 /// While all replicas are read back: the bytes of one step, and the time between two walks.
 const READ_BACK_BYTES: u64 = 64 << 20;
 const READ_BACK_FOR: Duration = Duration::from_secs(30);
@@ -58,7 +54,6 @@ impl Repair {
     }
 
     pub(crate) async fn run(mut self) {
-        let mut position = self.own.anywhere();
         let mut pause = WALK_PAUSE;
         let mut take_for = TAKE_FOR;
         loop {
@@ -71,8 +66,6 @@ impl Repair {
             let all_is_well = self.walk(take_for).await.unwrap_or(true);
             pause = if all_is_well { WALK_PAUSE } else { BUSY_PAUSE };
             self.collect_garbage().await;
-            position =
-                self.own.scrub(position, SCRUB_BYTES).await.and_then(|scrubbed| scrubbed.next).unwrap_or_default();
             take_for = began.elapsed().max(TAKE_FOR);
             self.read_back().await;
         }

@@ -30,7 +30,7 @@ use crate::service::{
     About, AccessService, AdminService, ChangesService, ComputeService, MountService, PeersService, Services,
     SlicesService,
 };
-use crate::slices::{Repair, Slices};
+use crate::slices::{Repair, Slices, scrub};
 use crate::storage::{DataFolder, Recovered};
 use baton_core::limits::EXTENTS_AT_ONCE;
 use baton_core::node::{Config, NodeMachine, Now, Recovered as Found, Unfit};
@@ -139,7 +139,9 @@ async fn run(
     tokio::spawn(services.serve(port, socket, credentials, stopped));
 
     bulk.spawn(activity::tick(node.meter().clone(), reader.clone(), events.clone()));
-    repair(Repair::new(id, slices.clone(), own.clone(), reader, events.clone()), &bulk, events.clone());
+    let repair = Repair::new(id, slices.clone(), own.clone(), reader, events.clone());
+    look_after_slices(repair.run(), &bulk, events.clone());
+    look_after_slices(scrub(own.clone(), events.clone()), &bulk, events.clone());
 
     let _gone = ready.send(node);
     let runner = Runner {
@@ -214,13 +216,13 @@ fn founder() -> Owner {
     if uid < FIRST_PERSON { Owner::ROOT } else { Owner { uid, gid } }
 }
 
-/// Repairs slices for as long as the node runs. This work spends much time on reading the state and the disk, so it
+/// Runs a task for as long as the node runs. This work spends much time on reading the state and the disk, so it
 /// runs on `bulk` and not on the node's own thread.
-fn repair(repair: Repair, bulk: &tokio::runtime::Handle, events: Events) {
-    let repairing = bulk.spawn(repair.run());
+fn look_after_slices(task: impl Future<Output = ()> + Send + 'static, bulk: &tokio::runtime::Handle, events: Events) {
+    let running = bulk.spawn(task);
     tokio::spawn(async move {
-        if repairing.await.is_err_and(|ended| ended.is_panic()) {
-            tracing::error!("the task that repairs slices panicked: this node ends, and has to be started again");
+        if running.await.is_err_and(|ended| ended.is_panic()) {
+            tracing::error!("a task that looks after the slices panicked: this node ends, and has to be started again");
             let _stopped = events.send(Event::Stop);
         }
     });
