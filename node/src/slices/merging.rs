@@ -22,6 +22,10 @@ async fn merged(order: MergeOrder, reader: Reader, slices: Arc<Slices>) -> Merge
     let looked = tokio::task::spawn_blocking(move || reader.look_for_run(&order)).await;
     let Ok(Ok(Looked { run, next })) = looked else { return Merged::Failed };
     let Some(run) = run else { return Merged::Looked { merge: None, next } };
+    // The replicas of a failed merge stay until a later one succeeds.
+    if !slices.has_room_for_all_replicas() {
+        return Merged::Failed;
+    }
     match slices.put(id, Summed::new(run.bytes.clone()), Some(run.ino)).await {
         // The bytes are in the state so far, and all nodes have the state. In a slice with too few replicas, they would
         // be easier to lose.

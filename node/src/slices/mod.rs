@@ -105,6 +105,12 @@ impl Slices {
         replicas_wanted(members.staying().len()).min(members.keeping().len())
     }
 
+    pub(crate) fn has_room_for_all_replicas(&self) -> bool {
+        let spaces = self.reader.spaces();
+        let has_room = |node: &&NodeId| !spaces.get(node).is_some_and(is_full_disk);
+        self.members().keeping().iter().filter(has_room).count() >= self.replicas_wanted_now()
+    }
+
     pub(crate) fn last_found(&self) -> Option<Found> {
         unpoisoned(self.found.lock()).clone()
     }

@@ -220,7 +220,9 @@ impl Merging {
         self.pause_until = now + (now - order.since);
         let (merge, next) = match merged {
             Merged::Looked { merge, next } => {
-                self.failures = 0;
+                if merge.is_some() {
+                    self.failures = 0;
+                }
                 (merge, next)
             }
             Merged::Failed => {
