@@ -77,6 +77,10 @@ impl OwnSlices {
         self.store.is_good(id)
     }
 
+    pub(crate) fn has_failed(&self) -> bool {
+        self.store.has_failed()
+    }
+
     pub(crate) fn ids(&self) -> Vec<SliceId> {
         self.store.ids()
     }

@@ -72,6 +72,10 @@ impl Runner {
                 taken = self.events.recv_many(&mut batch, EVENTS_AT_ONCE) => if taken == 0 { break Ok(()) },
                 _ = ticks.tick() => inputs.push(Input::Tick),
                 _ = looks.tick() => {
+                    if self.own.has_failed() {
+                        self.hand_lead_over().await;
+                        break Err(Stopped::Slices);
+                    }
                     inputs.extend(self.space());
                     let status = self.machine.status();
                     self.changes.set_has_leader(status.leader.is_some());

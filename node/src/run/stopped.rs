@@ -16,6 +16,10 @@ pub enum Stopped {
     Unspoken(Unspoken),
     #[error("the node cannot go on; the message before this one says why")]
     Disk,
+    #[error(
+        "the disk has failed to sync file data, so this node can store no more. Check the disk, and start the node again"
+    )]
+    Slices,
     /// This process cannot be the node that it was started as.
     #[error("{0}")]
     Misplaced(String),

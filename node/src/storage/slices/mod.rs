@@ -190,6 +190,11 @@ impl SliceStore {
         self.contains(id) && !unpoisoned(self.damaged.lock()).contains(&id)
     }
 
+    /// Whether a sync has failed, so that the store takes no more slices. Never waits for the disk.
+    pub fn has_failed(&self) -> bool {
+        self.tail.has_failed()
+    }
+
     fn note_damaged(&self, id: SliceId) {
         if unpoisoned(self.damaged.lock()).insert(id) {
             tracing::error!(slice = %id, "a slice on this disk is damaged; this node fetches it from another one");

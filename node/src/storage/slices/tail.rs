@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 /// The length of the zeros that are written ahead of short records. A write into zeros syncs twice as fast as one that
@@ -28,6 +29,8 @@ pub(super) struct Tail {
     inner: Mutex<Inner>,
     /// Signals every change for which a thread may wait.
     changed: Condvar,
+    /// Whether a sync has failed. The contents of the disk are then unknown until they are read again.
+    failed: AtomicBool,
 }
 
 struct Inner {
@@ -42,8 +45,6 @@ struct Inner {
     synced: u64,
     syncing: bool,
     rolling: bool,
-    /// Whether a sync has failed. The contents of the disk are then unknown until they are read again.
-    failed: bool,
 }
 
 struct Current {
@@ -76,25 +77,26 @@ impl Tail {
             None => None,
         };
         let next_segment = live.keys().max().map_or(1, |newest| newest + 1);
-        let inner = Inner {
-            current,
-            next_segment,
-            live,
-            in_flight: 0,
-            written: 0,
-            synced: 0,
-            syncing: false,
-            rolling: false,
-            failed: false,
-        };
-        Ok(Tail { files, segment_bytes, inner: Mutex::new(inner), changed: Condvar::new() })
+        let inner =
+            Inner { current, next_segment, live, in_flight: 0, written: 0, synced: 0, syncing: false, rolling: false };
+        Ok(Tail {
+            files,
+            segment_bytes,
+            inner: Mutex::new(inner),
+            changed: Condvar::new(),
+            failed: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.failed.load(Ordering::SeqCst)
     }
 
     /// Reserves a range for a slice of `len` bytes.
     pub(super) fn reserve(&self, len: u32) -> Result<Spot, SliceError> {
         let mut inner = self.lock();
         loop {
-            self.refuse_if_failed(&inner)?;
+            self.refuse_if_failed()?;
             if inner.rolling {
                 inner = self.wait(inner);
                 continue;
@@ -195,7 +197,7 @@ impl Tail {
     /// Waits until the first `upto` written records are on the disk.
     fn sync<'a>(&'a self, mut inner: Guard<'a>, upto: u64) -> (Guard<'a>, Result<(), SliceError>) {
         loop {
-            if let Err(failed) = self.refuse_if_failed(&inner) {
+            if let Err(failed) = self.refuse_if_failed() {
                 return (inner, Err(failed));
             }
             let Some(current) = &inner.current else { return (inner, Ok(())) };
@@ -212,7 +214,7 @@ impl Tail {
             let done = file.sync_data();
             inner = self.lock();
             inner.syncing = false;
-            inner.failed |= done.is_err();
+            self.failed.fetch_or(done.is_err(), Ordering::SeqCst);
             self.changed.notify_all();
             match done {
                 Ok(()) => inner.synced = inner.synced.max(written),
@@ -221,8 +223,8 @@ impl Tail {
         }
     }
 
-    fn refuse_if_failed(&self, inner: &Inner) -> Result<(), SliceError> {
-        if inner.failed { Err(SliceError::Failed { path: self.files.dir().to_owned() }) } else { Ok(()) }
+    fn refuse_if_failed(&self) -> Result<(), SliceError> {
+        if self.has_failed() { Err(SliceError::Failed { path: self.files.dir().to_owned() }) } else { Ok(()) }
     }
 
     fn lock(&self) -> Guard<'_> {
