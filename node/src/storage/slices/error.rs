@@ -45,6 +45,8 @@ pub enum Part {
     Header,
     /// One of its blocks of 64 KiB, from 0.
     Block(u32),
+    /// Any part that the disk cannot read.
+    Sector,
 }
 
 impl fmt::Display for Part {
@@ -52,6 +54,7 @@ impl fmt::Display for Part {
         match self {
             Part::Header => f.write_str("its header"),
             Part::Block(number) => write!(f, "its block {number}"),
+            Part::Sector => f.write_str("a sector"),
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::storage::sync_folder;
 use crate::unpoisoned::unpoisoned;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
-use rustix::io::{pread, retry_on_intr};
+use rustix::io::{Errno, pread, retry_on_intr};
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
@@ -113,6 +113,14 @@ pub(super) fn read_up_to(file: &File, len: usize, offset: u64) -> io::Result<Vec
     Ok(bytes)
 }
 
+/// Returns `None` if the disk has failed to read, as with a bad sector. Other errors say nothing about the bytes.
+pub(super) fn if_readable<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+    match read {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 /// Asks the kernel to drop a range from its page cache.
 pub(super) fn drop_pages(file: &File, offset: u64, len: u64) {
     let _only_advice = fadvise(file, offset, NonZeroU64::new(len), Advice::DontNeed);
@@ -135,7 +143,7 @@ pub(super) fn punch(file: &File, offset: u64, len: u64) -> io::Result<()> {
     match fallocate(file, hole, offset, first) {
         Ok(()) => {}
         // A file system without holes frees the room only when the segment is removed.
-        Err(rustix::io::Errno::OPNOTSUPP) => return write_zeros(file, offset, len),
+        Err(Errno::OPNOTSUPP) => return write_zeros(file, offset, len),
         Err(errno) => return Err(errno.into()),
     }
     if len > first {

@@ -33,7 +33,7 @@ use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
 use baton_proto::Summed;
 pub use error::{Part, SliceError};
-use files::{Files, drop_pages, punch};
+use files::{Files, drop_pages, if_readable, punch};
 use location::Location;
 use read::read_record;
 pub use scan::{DamagedRange, OpenReport};
@@ -151,7 +151,7 @@ impl SliceStore {
             return Err(SliceError::OutOfRange { id, at, len, has: location.len });
         }
         let read = self.files.get(location.segment).and_then(|file| read_record(&file, id, location, at, len));
-        match read {
+        match if_readable(read).map(|read| read.unwrap_or(Err(Part::Sector))) {
             Ok(Ok(bytes)) => Ok(bytes),
             // A slice that was deleted meanwhile reads as zeros, or has no file.
             _ if self.location(id) != Some(location) => Err(SliceError::Missing { id }),

@@ -3,9 +3,12 @@
 //! Only headers are read: damage to a record's data is found when the record is read or scrubbed. In the newest
 //! segment, a crash may have torn records that were never acknowledged. So the data is checked there, too, and torn
 //! records are removed.
+//!
+//! The disk may refuse to read a range: it has a bad sector, or a sync has failed there. The store does without the slices
+//! in that range. Their segment is neither cut, continued nor removed, because a later start may be able to read them.
 
 use super::error::SliceError;
-use super::files::{Files, punch, read_up_to};
+use super::files::{Files, if_readable, punch, read_up_to};
 use super::location::{ALIGN, Location};
 use super::read::damaged_block;
 use super::record::{self, HEADER_MAX, Header};
@@ -86,11 +89,16 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
     if newest {
         sync_and_uncache(&file)?;
     }
-    let walked = walk(&file, segment)?;
+    let mut walked = walk(&file, segment)?;
     let (mut live, mut end) = (0, 0);
-    for (offset, header) in walked.records {
+    for (offset, header) in std::mem::take(&mut walked.records) {
         let location = Location::new(segment, offset, header.len);
-        if newest && !is_whole(&file, location, &header)? {
+        let whole = if newest { if_readable(is_whole(&file, location, &header))? } else { Some(true) };
+        let Some(whole) = whole else {
+            walked.cannot_read(offset, record::room(header.len));
+            continue;
+        };
+        if !whole {
             found.report.cut.push(header.id);
             punch(&file, offset, record::room(header.len))?;
             continue;
@@ -101,7 +109,9 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
         }
         end = offset + record::room(header.len);
     }
-    if newest {
+    // The unreadable ranges count as one record that is never deleted.
+    live += u32::from(walked.has_unreadable);
+    if newest && !walked.has_unreadable {
         // Bytes between or after records were never acknowledged, and are replaced with zeros, so that they do not look
         // like damage later.
         for (offset, len) in walked.damaged {
@@ -126,6 +136,21 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
 struct Walked {
     records: Vec<(u64, Header)>,
     damaged: Vec<(u64, u64)>,
+    has_unreadable: bool,
+}
+
+impl Walked {
+    fn note_damage(&mut self, at: u64, more: u64) {
+        match self.damaged.last_mut() {
+            Some((offset, len)) if *offset + *len == at => *len += more,
+            _ => self.damaged.push((at, more)),
+        }
+    }
+
+    fn cannot_read(&mut self, at: u64, len: u64) {
+        self.has_unreadable = true;
+        self.note_damage(at, len);
+    }
 }
 
 /// Reads one header after the other. After bytes that are no header, tries page after page until there is a header
@@ -136,21 +161,17 @@ fn walk(file: &File, segment: u32) -> io::Result<Walked> {
     let mut at = 0;
     while let Some(offset) = next_data(file, at)?.filter(|offset| *offset < size) {
         at = offset;
-        match record::decode(&read_up_to(file, HEADER_MAX, at)?, segment, at) {
-            record::Found::Record(header) => {
-                let room = record::room(header.len);
+        let mut room = ALIGN;
+        match if_readable(read_up_to(file, HEADER_MAX, at))?.map(|bytes| record::decode(&bytes, segment, at)) {
+            Some(record::Found::Record(header)) => {
+                room = record::room(header.len);
                 walked.records.push((at, header));
-                at += room;
             }
-            record::Found::Nothing => at += ALIGN,
-            record::Found::Damage => {
-                match walked.damaged.last_mut() {
-                    Some((offset, len)) if *offset + *len == at => *len += ALIGN,
-                    _ => walked.damaged.push((at, ALIGN)),
-                }
-                at += ALIGN;
-            }
+            Some(record::Found::Nothing) => {}
+            Some(record::Found::Damage) => walked.note_damage(at, ALIGN),
+            None => walked.cannot_read(at, ALIGN),
         }
+        at += room;
     }
     Ok(walked)
 }
