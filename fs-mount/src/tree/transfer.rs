@@ -93,7 +93,7 @@ impl Tree {
         (mode, mtime): (u16, Stamp),
         mut sent: impl FnMut(Sent),
     ) -> Result<(), Why> {
-        let file = self.create_or_open(dir, part, PART_MODE, false)?;
+        let (file, part) = &self.open_part((dir, name), part)?;
         let found = file.attr.size.saturating_sub((WINDOW * CHUNK) as u64);
         if found > 0 {
             source.seek(SeekFrom::Start(found))?;
@@ -107,6 +107,23 @@ impl Tree {
             outcome => outcome?,
         }
         Ok(())
+    }
+
+    /// Opens the part of an upload, and returns it with its name. Others can guess that name, so a file of another user
+    /// is not resumed, nor is one with further names. The upload gets a unique name then.
+    fn open_part(&self, (dir, name): (Ino, &Name), part: &Name) -> Result<(OpenFile<'_>, Name), Errno> {
+        let found = self.create_or_open(dir, part, PART_MODE, false)?;
+        let is_of = |uid| (found.attr.uid, found.attr.nlink) == (uid, 1);
+        if !is_of(self.who.uid) {
+            // The nodes may give a guest's files to another user, and only a new file shows to which one.
+            let unique = unique_part_name(Some(name));
+            let new = self.create_or_open(dir, &unique, PART_MODE, true)?;
+            if !is_of(new.attr.uid) {
+                return Ok((new, unique));
+            }
+            self.remove(dir, &unique, Kind::File)?;
+        }
+        Ok((found, part.clone()))
     }
 
     /// Stores bytes that can be read only once. After a failure, no incomplete file is left.
