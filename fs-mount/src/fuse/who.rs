@@ -60,17 +60,38 @@ fn groups_in(status: &[u8]) -> Option<Vec<u32>> {
 
 /// Whether a signal is pending for a thread that waits for this process, so that the thread should stop waiting.
 pub fn is_signalled(pid: u32) -> bool {
-    status_of(pid).is_some_and(|status| signalled_in(&status))
+    let Some(status) = status_of(pid) else { return false };
+    let Some(main) = field(&status, "Tgid:").and_then(|main| main.parse().ok()) else { return false };
+    if main == pid {
+        return signalled_in(&status, || u64::MAX);
+    }
+    // The main thread takes a signal that stops the process, and the kernel then asks all others to stop too.
+    let stops = status_field(main, "State:").is_some_and(|state| state.starts_with('T'));
+    stops || signalled_in(&status, || blocked_by_the_others(pid).unwrap_or(0))
 }
 
-/// Whether a signal is pending for the thread with this status. A signal to the whole process counts for the main
-/// thread, if that thread takes such signals. A signal that another thread takes must not count: a thread that gets
-/// EINTR without a signal of its own passes the kernel's internal error code on to the program.
-fn signalled_in(status: &[u8]) -> bool {
-    let signals = |name| field(status, name).and_then(|set| u64::from_str_radix(set, 16).ok()).unwrap_or(0);
-    let is_main = field(status, "Tgid:").is_some_and(|group| field(status, "Pid:") == Some(group));
-    let pending = signals("SigPnd:") | if is_main { signals("ShdPnd:") } else { 0 };
-    pending & !signals("SigBlk:") & !signals("SigIgn:") != 0
+/// Whether a signal is pending for the thread with this status. Signals to the whole process count if they are among
+/// `its_own`. A signal that another thread takes must not count: a thread that gets EINTR without a signal of its own
+/// passes the kernel's internal error code on to the program.
+fn signalled_in(status: &[u8], its_own: impl FnOnce() -> u64) -> bool {
+    let pending = |name| signals(status, name) & !signals(status, "SigBlk:") & !signals(status, "SigIgn:");
+    pending("SigPnd:") != 0 || pending("ShdPnd:") != 0 && pending("ShdPnd:") & its_own() != 0
+}
+
+/// Returns the signals that all other threads of a thread's process block.
+fn blocked_by_the_others(pid: u32) -> Option<u64> {
+    let mut blocked = u64::MAX;
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task")).ok()? {
+        let other = thread.ok()?.file_name().to_str()?.parse().ok()?;
+        if other != pid {
+            blocked &= signals(&status_of(other)?, "SigBlk:");
+        }
+    }
+    Some(blocked)
+}
+
+fn signals(status: &[u8], name: &str) -> u64 {
+    field(status, name).and_then(|set| u64::from_str_radix(set, 16).ok()).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -87,7 +108,7 @@ mod tests {
     #[test]
     fn a_program_may_have_any_name() {
         assert_eq!(groups_in(b"Name:\tcaf\xe9\nGroups:\t4 \n"), Some(vec![4]));
-        assert!(signalled_in(b"Name:\t\xff\xfe\nTgid:\t7\nPid:\t7\nSigPnd:\t2\n"));
+        assert!(signalled_in(b"Name:\t\xff\xfe\nSigPnd:\t2\n", || 0));
     }
 
     #[test]
@@ -99,21 +120,18 @@ mod tests {
 
     #[test]
     fn a_signal_counts_for_the_thread_that_will_take_it() {
-        let status = |pid: u32, sets: [&str; 4]| {
-            let [pending, shared, blocked, ignored] = sets;
-            format!(
-                "Tgid:\t7\nPid:\t{pid}\nSigPnd:\t{pending}\nShdPnd:\t{shared}\nSigBlk:\t{blocked}\nSigIgn:\t{ignored}\n"
-            )
-            .into_bytes()
+        let signalled = |[pending, shared, blocked, ignored]: [u64; 4], its_own: u64| {
+            let status =
+                format!("SigPnd:\t{pending:x}\nShdPnd:\t{shared:x}\nSigBlk:\t{blocked:x}\nSigIgn:\t{ignored:x}\n");
+            signalled_in(status.as_bytes(), || its_own)
         };
-        let (none, int) = ("0000000000000000", "0000000000000002");
-        assert!(!signalled_in(&status(7, [none, none, none, none])));
-        assert!(signalled_in(&status(7, [none, int, none, none])));
-        assert!(!signalled_in(&status(8, [none, int, none, none])), "the main thread takes it");
-        assert!(signalled_in(&status(8, [int, none, none, none])));
-        assert!(!signalled_in(&status(7, [none, int, int, none])));
-        assert!(!signalled_in(&status(7, [none, int, none, int])));
-        assert!(!signalled_in(b""));
+        assert!(!signalled([0, 0, 0, 0], u64::MAX));
+        assert!(signalled([0, 2, 0, 0], 2));
+        assert!(!signalled([0, 2, 0, 0], !2), "another thread takes it");
+        assert!(signalled([2, 0, 0, 0], 0));
+        assert!(!signalled([0, 2, 2, 0], 2));
+        assert!(!signalled([0, 2, 0, 2], 2));
+        assert!(!signalled_in(b"", || u64::MAX));
         assert!(!is_signalled(0) && !is_signalled(std::process::id()));
     }
 
