@@ -11,11 +11,13 @@ use baton_core::types::{Attr, Kind, Name};
 use baton_fs_mount::tree::{OpenFile, TreePath, Why, is_part, part_name, unique_part_name};
 use bytes::Bytes;
 use clap::Args;
+use rustix::fs::OFlags;
+use rustix::process::geteuid;
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File, FileTimes, OpenOptions, Permissions};
+use std::fs::{self, File, FileTimes, Metadata, OpenOptions, Permissions};
 use std::io::{self, Error, ErrorKind, Seek, SeekFrom, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -228,9 +230,7 @@ impl Fetcher<'_> {
     fn fetch(&self, file: &OpenFile<'_>, job: &Job) -> Result<bool, Why> {
         let resumes = file.attr.size >= WORTH_RESUMING;
         let name = if resumes { part_name(None, (file.attr.ino, file.attr.content)) } else { unique_part_name(None) };
-        let part = job.local.with_file_name(local_name(&name));
-        // Nobody else may read an incomplete file.
-        let mut into = OpenOptions::new().create(true).append(true).mode(0o600).open(&part)?;
+        let (mut into, part) = open_part(&job.local, &name)?;
         let mut fetch = || -> Result<bool, Why> {
             if into.try_lock().is_err() {
                 return Err(Error::other("another command is fetching it to the same place").into());
@@ -274,6 +274,30 @@ fn at_list(at: &Connected, dir: &Attr, path: &TreePath) -> Result<Vec<(Name, Att
     let entries = at.tree.list(dir.ino).map_err(cannot("list", path))?;
     let whole = entries.into_iter().filter(|entry| !is_part(entry.name.as_bytes()));
     Ok(whole.filter_map(|entry| Some((entry.name, entry.attr?))).collect())
+}
+
+/// Opens the part in which a file arrives, and returns it with its path. Others can guess its name, so only a plain file
+/// of this user without further names is resumed. The part gets a unique name otherwise.
+fn open_part(local: &Path, name: &Name) -> io::Result<(File, PathBuf)> {
+    let open = |name: &Name, is_new: bool| {
+        let (path, flags) = (local.with_file_name(local_name(name)), OFlags::NOFOLLOW | OFlags::NONBLOCK);
+        // Nobody else may read an incomplete file.
+        let file = OpenOptions::new()
+            .create_new(is_new)
+            .append(true)
+            .mode(0o600)
+            .custom_flags(flags.bits() as i32)
+            .open(&path)?;
+        Ok::<_, Error>((file, path))
+    };
+    let is_own = |about: Metadata| about.is_file() && about.uid() == geteuid().as_raw() && about.nlink() == 1;
+    match open(name, true) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => match open(name, false) {
+            Ok((file, path)) if file.metadata().is_ok_and(is_own) => Ok((file, path)),
+            _ => open(&unique_part_name(None), true),
+        },
+        outcome => outcome,
+    }
 }
 
 /// Gives a local file the permissions and the time of its original.

@@ -1,8 +1,10 @@
 //! Other users of a machine that has a node.
 
 use super::site::{SOON, Site};
-use baton_tests::harness::{Cluster, Place, Process, copy_program, folder, is_root, need_fuse, sh, skip};
+use baton_tests::harness::{Cluster, Place, Process, catch, copy_program, folder, is_root, need_fuse, sh, skip};
 use rustix::process::Signal;
+use std::fs;
+use std::path::PathBuf;
 
 /// Returns the number of TCP and UDP sockets of a process.
 fn ports_of(process: &Process) -> usize {
@@ -43,6 +45,29 @@ fn baton_up_has_no_port_until_it_shares_the_tree_by_invitation() {
         assert!(up.wait_for_end(SOON).success(), "{}", up.said());
     }
     assert!(shell.here.join("key").exists());
+}
+
+#[test]
+fn a_transfer_does_not_go_on_in_a_part_of_another_user() {
+    if !is_root() {
+        return skip("only root can be another user");
+    }
+    let site = Site::start(1);
+    let mount = site.cluster.mount();
+    site.shell.sh("head -c 100000000 /dev/urandom > film; mkdir down");
+    for (line, folder) in
+        [("baton put film /film", mount.dir()), ("baton get /film down", &site.shell.here.join("down"))]
+    {
+        let mut first = site.shell.begin(line);
+        let is_part = |path: &PathBuf| path.extension().is_some_and(|end| end == "part");
+        let part = catch("the part is there", SOON, || {
+            fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).find(is_part)
+        });
+        first.kill();
+        sh(folder, &format!("rm {0}; truncate -s 100000000 {0}; chown 1000 {0}", part.display()));
+        site.shell.sh(line);
+        site.shell.sh(&format!("cmp film {}/film; cmp -n 100000000 /dev/zero {}", folder.display(), part.display()));
+    }
 }
 
 #[test]
