@@ -1,7 +1,7 @@
 //! Disks without room.
 
 use baton_core::types::{SessionId, SliceId};
-use baton_node::storage::{LogWrite, RaftLog, SliceStore};
+use baton_node::storage::{LogWrite, RaftLog, SliceError, SliceStore};
 use baton_proto::Summed;
 use baton_tests::harness::load::{assert_kept, longest_gap, under_load};
 use baton_tests::harness::{
@@ -250,4 +250,68 @@ fn a_slice_whose_sync_has_failed_is_not_in_the_store_after_a_restart() {
     store.put(id(1), &data(1)).unwrap();
     disk.while_full(move || store.put(id(2), &data(2)).unwrap_err());
     assert_eq!(SliceStore::open(disk.path()).unwrap().0.ids(), [id(1)]);
+}
+
+/// ext4 refuses to read the blocks by which a file has grown before a failed sync.
+#[test]
+fn slices_beside_a_range_that_cannot_be_read_are_served_after_a_restart() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let id = |number| SliceId { session: SessionId(1), number };
+    let data = |number| Summed::new(random(number, 1 << 20).into());
+    let (store, _) = SliceStore::open(disk.path()).unwrap();
+    store.put(id(1), &data(1)).unwrap();
+    disk.while_full(move || store.put(id(2), &data(2)).unwrap_err());
+    // The range is in the newest segment at first, and then in an older one.
+    for number in [3, 4] {
+        let (store, report) = SliceStore::open(disk.path()).unwrap();
+        assert!(!store.contains(id(2)), "{report:?}");
+        store.put(id(number), &data(number)).unwrap();
+        for number in [1, 3] {
+            assert!(store.get(id(number), 0, 1 << 20).unwrap() == data(number));
+        }
+    }
+}
+
+#[test]
+fn a_slice_that_the_disk_cannot_read_counts_as_damaged() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let (store, id) = (SliceStore::open(disk.path()).unwrap().0, SliceId { session: SessionId(1), number: 1 });
+    store.put(id, &Summed::new("bytes".into())).unwrap();
+    sh(&folder("shell"), &format!("mount -o remount,abort {}", disk.path().display()));
+    assert!(matches!(store.get(id, 0, 5), Err(SliceError::Damaged { .. })));
+    assert!(!store.is_good(id));
+}
+
+#[test]
+fn a_node_ends_after_a_failed_sync_of_slices_and_catches_up_after_its_restart() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let mut cluster = Cluster::start();
+    cluster.kill(3);
+    // Only the slices lie on the disk that fails.
+    sh(cluster.data(3), &format!("rm -r slices; ln -s {} slices", disk.path().display()));
+    cluster.restart(3);
+    let mount = cluster.mount_by(&[1, 2]);
+    disk.while_full(|| {
+        sh(mount.dir(), "head -c 3000000 /dev/urandom > file; sync file");
+        assert!(!cluster.process(3).wait_for_end(Duration::from_secs(20)).success());
+    });
+    assert!(cluster.process(3).said().contains("failed to sync file data"));
+    cluster.restart(3);
+    cluster.wait_has_its_slices(3, Duration::from_secs(60));
+    cluster.assert_sound();
+}
+
+#[test]
+fn small_writes_leave_no_slices_behind_while_a_disk_is_too_full_to_merge_them() {
+    let Some(disk) = SmallDisk::new(600) else { return };
+    let cluster = Cluster::start_in(&[folder("node"), folder("node"), disk.path().join("node")]);
+    disk.fill_up_to(150);
+    let mount = Mount::start_with(&cluster.addresses(), &["-o", "durable=op"]);
+    sh(mount.dir(), "dd if=/dev/urandom of=file bs=32k count=16");
+    let has_slices = || !sh(cluster.data(1), "find slices -name '*.slices'").is_empty();
+    // The leader tries to merge a file that has been quiet for 5 s.
+    std::thread::sleep(Duration::from_secs(10));
+    assert!(!has_slices());
+    disk.make_room();
+    eventually("the writes are merged", Duration::from_secs(60), || has_slices().then_some(()));
 }
