@@ -3,6 +3,7 @@
 
 use baton_tests::harness::{
     Cluster, Mount, Process, baton, eventually, folder, number_from_env, program, sh, sh_within, sized, try_sh,
+    with_baton,
 };
 use rustix::process::Signal;
 use std::path::Path;
@@ -176,6 +177,40 @@ fn a_program_that_waits_for_a_lock_can_be_stopped() {
     process.wait_for_end(Duration::from_secs(10));
     // A program that gave up does not stand in the way.
     eventually("a lock that nobody has", Duration::from_secs(10), || is_free(&b.path("f")).then_some(()));
+}
+
+#[test]
+fn a_second_thread_that_waits_for_a_lock_stops_with_its_process_and_takes_its_signals() {
+    const SCRIPT: &str = "
+import fcntl, os, select, signal, sys, threading
+def wait():
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGUSR1])
+    fcntl.flock(open(sys.argv[1]), fcntl.LOCK_EX)
+signal.signal(signal.SIGUSR1, lambda *_: None)
+wakeups = os.pipe2(os.O_NONBLOCK)
+signal.set_wakeup_fd(wakeups[1])
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+threading.Thread(target=wait, daemon=True).start()
+select.select(wakeups[:1], [], [])
+";
+    let Some(python) = program("python3") else { return };
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    let _holder = holder(&a.path("f"));
+    let mut command = Command::new(python);
+    command.args(["-c", SCRIPT]).arg(b.path("f"));
+    let mut waiter = Process::start("waiter", command);
+    let (within, shell) = (Duration::from_secs(10), with_baton(&cluster.addresses()));
+    let waits = || sh(a.dir(), &format!("{shell}baton lock ls")).contains("wait").then_some(());
+    eventually("the thread waits", within, waits);
+
+    waiter.signal(Signal::STOP);
+    let states = format!("cut -d' ' -f3 /proc/{}/task/*/stat", waiter.id());
+    eventually("both threads stop", within, || (sh(a.dir(), &states) == "T\nT\n").then_some(()));
+    waiter.signal(Signal::CONT);
+    eventually("the thread waits again", within, waits);
+    waiter.signal(Signal::USR1);
+    assert!(waiter.wait_for_end(within).success(), "{}", waiter.said());
 }
 
 #[test]

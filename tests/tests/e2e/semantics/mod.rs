@@ -6,6 +6,7 @@ mod caches;
 mod cat_echo;
 mod costs;
 mod histories;
+mod holders;
 mod locks;
 mod mappings;
 mod moves;
