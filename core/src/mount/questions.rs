@@ -17,10 +17,12 @@ use crate::types::{Cred, Ino, Kind, Name, Object};
 impl MountMachine {
     pub(super) fn ask(&mut self, id: CallId, cred: Cred, query: Query) {
         let (now, subject) = (self.now, query.subject());
-        if subject.is_some_and(|ino| self.delegations.records.holds_up_questions(ino)) {
+        let reads_pages = self.calls.get(id).and_then(|running| running.call.reads_pages());
+        let records = &self.delegations.records;
+        // A read of pages does not wait for a delegation, because a command before that may wait for these pages.
+        if subject.is_some_and(|ino| records.holds_up_questions(ino) && (records.holds(ino) || reads_pages.is_none())) {
             return self.park(id);
         }
-        let reads_pages = self.calls.get(id).and_then(|running| running.call.reads_pages());
         if let Some((file, _)) = reads_pages.filter(|(file, _)| self.delegations.records.holds(*file)) {
             // The copy comes first, so that later writes wait for this read.
             self.cover(Object::Whole(file), None);

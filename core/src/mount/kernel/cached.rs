@@ -56,7 +56,7 @@ impl Kernel {
             && self.pages.is_forgetting(ino, part)
             && let Some(leaving) = self.leaving.get_mut(&Object::Whole(ino))
         {
-            leaving.reads = leaving.reads.max(id);
+            leaving.cover_later_read(id);
         }
         if let Some(ino) = call.writes_mapped() {
             self.pages.writes_mapped(ino, now);

@@ -7,6 +7,8 @@ use crate::types::Object;
 
 /// The delay before a notice about an object that the kernel did not know is repeated.
 const AGAIN_US: u64 = 5_000;
+/// The most later reads that one leaving copy covers. Each causes another notice, which the next read may hold up.
+pub(super) const LATER_READS_MAX: u32 = 16;
 
 pub(super) struct Leaving {
     /// The beginning of the copy, if the mount had one. A recall may come late, when the node no longer waits for it.
@@ -22,6 +24,8 @@ pub(super) struct Leaving {
     pub(super) names: Vec<Object>,
     /// The last call that may still bring pages which have to be forgotten too.
     pub(super) reads: CallId,
+    /// The number of times that `reads` was raised.
+    pub(super) later_reads: u32,
     /// The number of the last notice about its pages that has to be carried out.
     pub(super) pages: u64,
     /// Whether the mount gives the object back of its own accord.
@@ -29,6 +33,13 @@ pub(super) struct Leaving {
 }
 
 impl Leaving {
+    /// Has the copy cover a read that began after the recall, if it can.
+    pub(super) fn cover_later_read(&mut self, read: CallId) {
+        if self.since.is_some() && self.later_reads < LATER_READS_MAX {
+            (self.reads, self.later_reads) = (self.reads.max(read), self.later_reads + 1);
+        }
+    }
+
     /// Takes the notice that the kernel is to get now, if there is one.
     pub(super) fn notice(&mut self, calls: &Calls, now: u64) -> Option<Forget> {
         let is_busy = match &self.tell {

@@ -158,9 +158,19 @@ impl Kernel {
             return false;
         }
         let (not_before, names) = (held.times.sure_until, held.names.into_vec());
-        let (reads, forgot, own_will) = (mount.programs.calls.last(), false, true);
-        let leaving =
-            Leaving { since, until, not_before, forgot, tell, tell_at, names: names.clone(), reads, pages, own_will };
+        let leaving = Leaving {
+            since,
+            until,
+            not_before,
+            forgot: false,
+            tell,
+            tell_at,
+            names: names.clone(),
+            reads: mount.programs.calls.last(),
+            later_reads: 0,
+            pages,
+            own_will: true,
+        };
         self.leaving.insert(object.clone(), leaving);
         self.have_asked_again(&names, mount);
         true

@@ -158,6 +158,19 @@ fn a_read_that_holds_up_a_notice_does_not_wait_for_a_new_copy() {
 }
 
 #[test]
+fn reads_that_hold_up_one_notice_after_another_do_not_keep_a_copy_for_ever() {
+    let mut s = with_a_page();
+    s.says(ToMount::Recall(vec![WHOLE]));
+    s.mount.begin_to_forget(Ino(5), page(0));
+    let is_answered = |_: &u32| {
+        let (call, asked) = s.begins_to_read(0);
+        s.has_bytes(asked, Vec::new());
+        s.has_answered(call)
+    };
+    assert_eq!((0..100).take_while(is_answered).count(), 16);
+}
+
+#[test]
 fn when_the_lease_ends_the_kernel_forgets_all_but_what_it_is_reading() {
     let mut s = with_a_page();
     s.reads(4096);
@@ -319,8 +332,8 @@ fn a_copy_goes_back_during_a_mapped_write_though_a_reader_shows_the_pages() {
     assert!(s.returned(), "the write waits for that");
 }
 
-#[test]
-fn a_copy_goes_back_while_a_mapped_write_waits_for_a_delegation() {
+/// A mount with a cached page, whose third mapped write waits for the file's delegation.
+fn asking_for_a_delegation() -> Script {
     let mut s = with_a_page();
     assert_eq!(s.opens(false).0.pages, Pages::Fresh);
     s.mount.set_durable(Durable::Fsync);
@@ -334,9 +347,23 @@ fn a_copy_goes_back_while_a_mapped_write_waits_for_a_delegation() {
     s.writes_back();
     let asks = |message: &ToNode| matches!(message, ToNode::Commands(sent) if matches!(sent[0].op, Op::Delegate(_)));
     assert!(s.told().iter().any(asks));
+    s
+}
+
+#[test]
+fn a_copy_goes_back_while_a_mapped_write_waits_for_a_delegation() {
+    let mut s = asking_for_a_delegation();
     s.says(ToMount::Recall(vec![WHOLE]));
     s.forgot(WHOLE, true);
     assert!(s.returned(), "the delegation waits for that");
+}
+
+#[test]
+fn a_read_of_pages_does_not_wait_for_a_delegation() {
+    let mut s = asking_for_a_delegation();
+    let (call, asked) = s.begins_to_read(4096);
+    s.has_bytes(asked, Vec::new());
+    assert!(s.has_answered(call));
 }
 
 /// The kernel writes changed pages before it forgets them, and would wait for ever if nobody answers.
