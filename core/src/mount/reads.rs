@@ -56,8 +56,10 @@ impl MountMachine {
         let Query::ReadLayout(read) = query else { return None };
         let answer = |inode: &Inode| self.read_ahead.layouts.answer(read, inode);
         let layout = match self.delegations.records.inode(read.ino) {
-            Some(own) if own.kind == Kind::File => answer(own).or_else(|| self.overlay(read, own).alone()),
-            Some(_) => None,
+            Some(own) if own.kind == Kind::File && self.journal.has_changes_of(read.ino) => {
+                answer(own).or_else(|| self.overlay(read, own).alone())
+            }
+            Some(own) => answer(own),
             None if self.journal.has_changes_of(read.ino) => None,
             None => self.copies.answer_by_inode(read.ino, self.now, answer),
         };

@@ -108,7 +108,8 @@ impl Journal {
             self.bytes += bytes;
             self.append(JOURNAL, cred, replay.into(), bytes);
         }
-        inos.for_each(|ino| self.changed.note(ino, self.last, self.open.is_some()));
+        let is_write = self.open.is_some();
+        inos.for_each(|ino| self.changed.note(ino, self.last, is_write));
     }
 
     fn append(&mut self, call: CallId, cred: Cred, op: Op, bytes: usize) {
