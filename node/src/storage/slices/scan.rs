@@ -6,6 +6,7 @@
 //!
 //! The disk may refuse to read a range: it has a bad sector, or a sync has failed there. The store does without the slices
 //! in that range. Their segment is neither cut, continued nor removed, because a later start may be able to read them.
+//! If they are torn, that start does not see it, but their first read or scrub does.
 
 use super::error::SliceError;
 use super::files::{Files, if_readable, punch, read_up_to};
@@ -118,7 +119,6 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
             punch(&file, offset, len)?;
         }
         file.set_len(end)?;
-        file.sync_data()?;
         found.end = Some((segment, end));
     } else {
         let path = files.path(segment);
@@ -129,7 +129,7 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
         }
     }
     found.live.insert(segment, live);
-    Ok(())
+    if newest { file.sync_data() } else { Ok(()) }
 }
 
 #[derive(Default)]
