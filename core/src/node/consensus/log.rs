@@ -1,8 +1,16 @@
-//! The part of the Raft log that is in memory: everything after the last compaction.
+//! The part of the Raft log that is in memory: everything after the last compaction, and older entries that a leader
+//! keeps for a follower that catches up.
+//!
+//! ```text
+//!   start | kept, in memory only | compacted | on the disk too | last
+//! ```
 
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use std::collections::VecDeque;
+
+/// The memory that an entry takes beside its data, roughly.
+const ENTRY_BYTES: usize = 256;
 
 /// The log as Raft reads it. Entries can be read as soon as they are appended here. The machine keeps track of which
 /// are durable.
@@ -10,9 +18,12 @@ use std::collections::VecDeque;
 pub(in crate::node) struct Log {
     pub(in crate::node) hard_state: HardState,
     pub(in crate::node) conf_state: ConfState,
-    /// Index and term of the last compacted entry.
+    /// Index and term of the last entry that was dropped.
     start: (u64, u64),
     entries: VecDeque<Entry>,
+    /// The index of the last compacted entry, the memory of the entries up to it, and the data of those after it.
+    compacted: u64,
+    kept_bytes: usize,
     bytes: usize,
     /// The index and term of the state store. A snapshot that is offered now has this state.
     pub(in crate::node) stored: (u64, u64),
@@ -25,7 +36,7 @@ impl Log {
         start: (u64, u64),
         entries: Vec<Entry>,
     ) -> Log {
-        let mut log = Log { hard_state, conf_state, start, stored: start, ..Log::default() };
+        let mut log = Log { hard_state, conf_state, start, compacted: start.0, stored: start, ..Log::default() };
         log.append(&entries);
         log
     }
@@ -44,9 +55,10 @@ impl Log {
 
     /// Returns the index of the last compacted entry.
     pub(in crate::node) fn start_index(&self) -> u64 {
-        self.start.0
+        self.compacted
     }
 
+    /// Returns the bytes of the entries that are not compacted.
     pub(in crate::node) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -54,7 +66,7 @@ impl Log {
     /// Appends entries as Raft hands them out. Older entries at the same indexes or after them are dropped.
     pub(in crate::node) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        debug_assert!(first.index > self.start.0 && first.index <= self.last() + 1, "a gap in the log");
+        debug_assert!(first.index > self.compacted && first.index <= self.last() + 1, "a gap in the log");
         while self.last() >= first.index {
             self.bytes -= self.entries.pop_back().map_or(0, |e| e.data.len());
         }
@@ -64,24 +76,36 @@ impl Log {
 
     pub(in crate::node) fn reset_to(&mut self, start: (u64, u64)) {
         self.entries.clear();
-        self.bytes = 0;
+        (self.compacted, self.kept_bytes, self.bytes) = (start.0, 0, 0);
         self.start = start;
         self.stored = start;
     }
 
-    /// Drops the entries up to and including `index`. Returns the new start, if any were dropped.
+    /// Compacts the entries up to and including `index`. Returns the last of them, if there are any.
     pub(in crate::node) fn compact(&mut self, index: u64) -> Option<(u64, u64)> {
         let index = index.min(self.last());
-        if index <= self.start.0 {
+        if index <= self.compacted {
             return None;
         }
-        let term = self.term_of(index)?;
-        while self.start.0 < index {
-            self.bytes -= self.entries.pop_front().map_or(0, |e| e.data.len());
-            self.start.0 += 1;
+        for entry in self.entries.range((self.compacted - self.start.0) as usize..(index - self.start.0) as usize) {
+            self.bytes -= entry.data.len();
+            self.kept_bytes += entry.data.len() + ENTRY_BYTES;
         }
-        self.start = (index, term);
-        Some(self.start)
+        self.compacted = index;
+        Some((index, self.term_of(index)?))
+    }
+
+    /// Drops the compacted entries up to and including `index`, and more until the rest fits into `room`. Returns them.
+    pub(in crate::node) fn drop_compacted(&mut self, index: u64, room: usize) -> Vec<Entry> {
+        let mut dropped = Vec::new();
+        while (self.start.0 < index.min(self.compacted) || self.kept_bytes > room)
+            && let Some(entry) = self.entries.pop_front()
+        {
+            self.kept_bytes -= entry.data.len() + ENTRY_BYTES;
+            self.start = (entry.index, entry.term);
+            dropped.push(entry);
+        }
+        dropped
     }
 
     pub(in crate::node) fn term_of(&self, index: u64) -> Option<u64> {
@@ -179,9 +203,20 @@ mod tests {
         let mut log = log();
         assert_eq!(log.compact(3), Some((3, 1)));
         assert_eq!(log.compact(2), None);
+        log.drop_compacted(u64::MAX, usize::MAX);
         assert_eq!(log.term(3).unwrap(), 1);
         assert!(matches!(log.term(2), Err(raft::Error::Store(StorageError::Compacted))));
         assert!(log.entries(3, 5, None, GetEntriesContext::empty(false)).is_err());
         assert_eq!(log.entries(4, 6, None, GetEntriesContext::empty(false)).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn compacted_entries_stay_as_far_as_they_are_needed_and_fit() {
+        let mut log = log();
+        log.compact(4);
+        assert_eq!(log.drop_compacted(1, usize::MAX), [entry(1, 1)]);
+        assert_eq!(log.drop_compacted(1, 2 * (10 + ENTRY_BYTES)), [entry(2, 1)]);
+        assert_eq!(log.entries(3, 6, None, GetEntriesContext::empty(false)).unwrap().len(), 3);
+        assert_eq!(log.bytes(), 10, "they do not hold up new entries");
     }
 }

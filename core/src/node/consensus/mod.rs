@@ -63,6 +63,9 @@ pub(super) const LOG_BYTES_TAKEN_MAX: usize = 2 * LOG_BYTES_MAX;
 /// takes more than `LOG_TAIL_BYTES`.
 const LOG_TAIL: u64 = 2_000;
 const LOG_TAIL_BYTES: usize = 16 << 20;
+/// The memory for older entries that a leader keeps while a follower catches up, and the silence that ends that.
+const LOG_BYTES_KEPT: usize = 256 << 20;
+const CATCHES_UP_US: u64 = 10_000_000;
 /// The most entries that a leader proposes ahead of its own disk.
 const UNPERSISTED_MAX: u64 = 256;
 /// A node that is silent for this long counts as unreachable, and gets no seat in the tree of the nodes.

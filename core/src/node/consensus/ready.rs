@@ -5,7 +5,7 @@
 //! messages after their disk has written.
 
 use super::persisting::Waiting;
-use super::{Consensus, LOG_TAIL_BYTES, Outbox};
+use super::{CATCHES_UP_US, Consensus, LOG_BYTES_KEPT, LOG_TAIL_BYTES, Outbox};
 use crate::node::io::{LogWrite, Output};
 use crate::protocol::{ToPeer, newest_of};
 use crate::types::NodeId;
@@ -113,12 +113,22 @@ impl Consensus {
     /// not applied: a fetched state can be ahead of Raft if the leader that offered it was deposed meanwhile, and Raft
     /// still reads these entries.
     pub(in crate::node) fn checkpointed(&mut self, index: u64, out: &mut Outbox) {
-        let index = index.min(self.raw.raft.raft_log.applied);
+        let (index, needed_after) = (index.min(self.raw.raft.raft_log.applied), self.slowest_follower());
         let log = self.raw.mut_store();
         let tail = if log.bytes() > LOG_TAIL_BYTES { 0 } else { self.log_tail };
         if let Some((index, term)) = log.compact(index.saturating_sub(tail)) {
             out.push(Output::Compact { index, term });
         }
+        out.free(log.drop_compacted(needed_after.unwrap_or(u64::MAX), LOG_BYTES_KEPT));
+    }
+
+    /// Returns the last entry that the slowest follower has, among those that this leader hears. A follower that
+    /// fetches the state needs all entries that were made meanwhile, or it would have to fetch the state again.
+    fn slowest_follower(&self) -> Option<u64> {
+        let is_heard =
+            |id| self.lease.promised_by(NodeId(id)).is_some_and(|said| said.sent + CATCHES_UP_US > self.last_tick);
+        let followers = self.progress().iter().filter(|(id, _)| self.leads() && is_heard(**id));
+        followers.map(|(_, progress)| progress.matched).min()
     }
 }
 

@@ -331,3 +331,36 @@ fn a_node_that_fetched_all_there_is_votes_though_nothing_follows() {
     assert_eq!(cluster.machine(lost).status().applied, applied, "nothing followed");
     assert!(cluster.machine(lost).status().member);
 }
+
+#[test]
+fn a_follower_catches_up_though_the_log_is_compacted_while_it_fetches_the_state() {
+    let mut cluster = Cluster::formed();
+    let (leader, behind) = (cluster.leader(), cluster.follower());
+    let (session, mut numbers) = (cluster.greet(leader), 1..);
+    let mut work_for = |cluster: &mut Cluster, seconds| {
+        for number in numbers.by_ref().take(seconds) {
+            cluster.mount_says(leader, ToNode::Commands(vec![Cluster::mkdir(session, number)]));
+            cluster.pass(1_000_000);
+            let peer = cluster.peers.get_mut(&leader).unwrap();
+            peer.machine.keep_log_tail(0);
+            peer.inbox.push(Input::Checkpointed(peer.machine.here.consensus.log().stored.0));
+        }
+    };
+    let oldest = |cluster: &Cluster| cluster.machine(leader).here.consensus.log().all().next().map(|entry| entry.index);
+    cluster.cut.insert(behind);
+    work_for(&mut cluster, 15);
+    cluster.cut.clear();
+    cluster.pass(1_000_000);
+    assert!(cluster.machine(behind).here.consensus.is_fetching());
+    let stored = cluster.machine(leader).here.consensus.log().stored;
+    let state = cluster.peers[&leader].disk.read().unwrap().clone();
+
+    work_for(&mut cluster, 30);
+    let peer = cluster.peers.get_mut(&behind).unwrap();
+    *peer.disk.write().unwrap() = state;
+    peer.inbox.push(Input::SnapshotFetched(Some(stored)));
+    work_for(&mut cluster, 15);
+    let applied = cluster.machine(leader).status().applied;
+    assert_eq!(cluster.machine(behind).status().applied, applied, "a second fetch would never end here");
+    assert!(oldest(&cluster).is_none_or(|oldest| oldest + 10 > applied), "the leader keeps no more");
+}
