@@ -7,9 +7,15 @@ use baton_core::types::NodeId;
 use baton_proto::v1::{self, peers_server::Peers};
 use baton_proto::{PeerFrame, PeerRefusal, Refusal, SnapshotRequest};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
+
+/// The time after which a node that takes nothing more of the state is given up. While the state is being read, its file
+/// grows with every change.
+const TAKER_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The service for other nodes: takes their messages, and sends the whole state to nodes that are far behind.
 pub(crate) struct PeersService {
@@ -79,20 +85,26 @@ impl Peers for PeersService {
             return Err(Status::permission_denied(removed(request.node).detail));
         }
         let (chunks, stream) = mpsc::channel(8);
-        let export = self.state.get().export();
-        tokio::task::spawn_blocking(move || {
-            for part in export {
-                let chunk = part.map_err(|e| Status::internal(e.to_string())).and_then(|part| {
-                    let data = postcard::to_allocvec(&part).map_err(|e| Status::internal(e.to_string()))?;
-                    Ok(v1::SnapshotChunk { crc: crc32c::crc32c(&data), data: data.into() })
-                });
-                if chunks.blocking_send(chunk).is_err() {
-                    return;
-                }
-            }
+        let export = self.state.get().export().map(|part| {
+            let part = part.map_err(|e| Status::internal(e.to_string()))?;
+            let data = postcard::to_allocvec(&part).map_err(|e| Status::internal(e.to_string()))?;
+            Ok(v1::SnapshotChunk { crc: crc32c::crc32c(&data), data: data.into() })
         });
+        send_all(export, chunks, TAKER_PATIENCE);
         Ok(Response::new(ReceiverStream::new(stream)))
     }
+}
+
+/// Reads and sends items on a thread that may block. Gives up if the receiver takes none for this long.
+fn send_all<T: Send + 'static>(
+    mut items: impl Iterator<Item = T> + Send + 'static,
+    to: mpsc::Sender<T>,
+    patience: Duration,
+) -> JoinHandle<()> {
+    let runtime = tokio::runtime::Handle::current();
+    tokio::task::spawn_blocking(move || {
+        let _given_up = items.try_for_each(|item| runtime.block_on(to.send_timeout(item, patience)));
+    })
 }
 
 fn doubled(node: NodeId, at: &str) -> PeerRefusal {
@@ -129,5 +141,18 @@ async fn listen(
                 return;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_receiver_that_takes_nothing_is_given_up() {
+        let (to, mut taken) = mpsc::channel(1);
+        let sending = send_all(0.., to, Duration::from_millis(10));
+        tokio::time::timeout(Duration::from_secs(30), sending).await.unwrap().unwrap();
+        assert_eq!([taken.recv().await, taken.recv().await], [Some(0), None]);
     }
 }
