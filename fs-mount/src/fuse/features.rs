@@ -15,18 +15,20 @@ const BACKGROUND_MAX: u16 = 64;
 /// * lookups by inode number, for programs that open files by handles (NFS servers among them);
 /// * several requests in one directory at once;
 /// * attributes with every page of a listing. The kernel's own choice misses `find`, which reads all names first;
+/// * keeping the targets of symbolic links. A target never changes, and no inode number is used twice;
 /// * no `chmod` from the kernel to clear setuid and setgid bits, because the operations clear them. The kernel would
 ///   send that `chmod` as the user who writes, and this user may not change the mode.
 ///
 /// The kernel is not asked for the writeback cache (the kernel would then decide on sizes and times), for truncation at
 /// open (a SETATTR does that), or for ACLs.
-const WANTED: [InitFlags; 8] = [
+const WANTED: [InitFlags; 9] = [
     InitFlags::FUSE_POSIX_LOCKS,
     InitFlags::FUSE_FLOCK_LOCKS,
     InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP,
     InitFlags::FUSE_AUTO_INVAL_DATA,
     InitFlags::FUSE_PARALLEL_DIROPS,
     InitFlags::FUSE_DO_READDIRPLUS,
+    InitFlags::FUSE_CACHE_SYMLINKS,
     InitFlags::FUSE_HANDLE_KILLPRIV,
     InitFlags::FUSE_EXPORT_SUPPORT,
 ];

@@ -245,3 +245,14 @@ fn a_program_that_renames_all_files_gets_them_back_after_another_mounts_look() {
     assert_eq!(names(&b.path(&tries.to_string())), names(&a.path(&tries.to_string())));
     cluster.assert_sound();
 }
+
+#[test]
+fn the_kernel_keeps_the_target_of_a_link_and_sees_its_replacement() {
+    let cluster = Cluster::start();
+    let (a, b) = (ahead::mount(&cluster.addresses(), "fsync"), cluster.mount());
+    sh(b.dir(), "mkdir v1 version2; echo one > v1/file; echo two > version2/file; ln -s v1 current");
+    (0..200).for_each(|_| assert_eq!(fs::read(a.path("current/file")).unwrap(), b"one\n"));
+    assert!((1..10).contains(&a.calls("ReadLink")), "{}", a.metrics());
+    sh(b.dir(), "ln -s version2 next; mv -T next current");
+    assert_eq!(fs::read(a.path("current/file")).unwrap(), b"two\n");
+}
