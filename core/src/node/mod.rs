@@ -248,10 +248,10 @@ impl NodeMachine {
         self.drive();
     }
 
-    /// Sets the number of log entries before a checkpoint that are kept. With a short tail, a follower that lags has to
-    /// fetch a snapshot.
-    pub fn keep_log_tail(&mut self, entries: u64) {
-        self.here.consensus.keep_log_tail(entries);
+    /// Sets the number of log entries before a checkpoint that are kept, and the memory for older ones that a follower
+    /// still needs. With little of both, a follower that lags has to fetch a snapshot.
+    pub fn keep_log_tail(&mut self, entries: u64, older_bytes: usize) {
+        self.here.consensus.keep_log_tail(entries, older_bytes);
     }
 
     /// Returns the number of keys of the state that the last step read and wrote, and the largest number for a single

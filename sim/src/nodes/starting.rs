@@ -14,6 +14,8 @@ use baton_core::upkeep::MergeRule;
 
 /// Log entries kept after a checkpoint: few, so that a lagging node needs a snapshot.
 const LOG_TAIL: u64 = 20;
+/// The memory for older entries that a follower needs, by the node's number: none, too little at times, and enough.
+const OLDER_BYTES: [usize; 3] = [0, 20_000, 1 << 20];
 
 impl Nodes {
     /// Makes and starts the nodes that found the cluster.
@@ -67,7 +69,7 @@ impl Node {
         let claims = scene.plan.planted == Some(Planted::WipedMember) && self.erased > 0;
         let now = self.clock.read(scene.now);
         let mut machine = NodeMachine::new(config, self.disk.recover(claims), now)?;
-        machine.keep_log_tail(LOG_TAIL);
+        machine.keep_log_tail(LOG_TAIL, OLDER_BYTES[self.id().0 as usize % OLDER_BYTES.len()]);
         self.machine = Some(machine);
         Ok(())
     }

@@ -93,6 +93,7 @@ pub(super) struct Consensus {
     /// The snapshot that a leader has offered. While this is set, the node fetches the state.
     snapshot: Option<Box<Message>>,
     log_tail: u64,
+    log_bytes_kept: usize,
     last_tick: u64,
 }
 
@@ -143,6 +144,7 @@ impl Consensus {
             copies_until: if is_new { 0 } else { now + LEASE_US },
             snapshot: None,
             log_tail: LOG_TAIL,
+            log_bytes_kept: LOG_BYTES_KEPT,
             last_tick: now,
             config,
         })

@@ -5,7 +5,7 @@
 //! messages after their disk has written.
 
 use super::persisting::Waiting;
-use super::{CATCHES_UP_US, Consensus, LOG_BYTES_KEPT, LOG_TAIL_BYTES, Outbox};
+use super::{CATCHES_UP_US, Consensus, LOG_TAIL_BYTES, Outbox};
 use crate::node::io::{LogWrite, Output};
 use crate::protocol::{ToPeer, newest_of};
 use crate::types::NodeId;
@@ -93,9 +93,9 @@ impl Consensus {
         self.persisting.hangs(now)
     }
 
-    /// Sets the number of log entries before a checkpoint that are kept.
-    pub(in crate::node) fn keep_log_tail(&mut self, entries: u64) {
-        self.log_tail = entries;
+    /// Sets the number of log entries before a checkpoint that are kept, and the memory for older ones.
+    pub(in crate::node) fn keep_log_tail(&mut self, entries: u64, older_bytes: usize) {
+        (self.log_tail, self.log_bytes_kept) = (entries, older_bytes);
     }
 
     /// Whether the state store is so far behind that followers might need a snapshot of it.
@@ -119,7 +119,7 @@ impl Consensus {
         if let Some((index, term)) = log.compact(index.saturating_sub(tail)) {
             out.push(Output::Compact { index, term });
         }
-        out.free(log.drop_compacted(needed_after.unwrap_or(u64::MAX), LOG_BYTES_KEPT));
+        out.free(log.drop_compacted(needed_after.unwrap_or(u64::MAX), self.log_bytes_kept));
     }
 
     /// Returns the last entry that the slowest follower has, among those that this leader hears. A follower that

@@ -317,7 +317,7 @@ fn a_node_that_fetched_all_there_is_votes_though_nothing_follows() {
     cluster.pass(1_000_000);
     let applied = cluster.machine(leader).status().applied;
     let peer = cluster.peers.get_mut(&leader).unwrap();
-    peer.machine.keep_log_tail(0);
+    peer.machine.keep_log_tail(0, 0);
     peer.inbox.push(Input::Checkpointed(applied));
     cluster.pass(100_000);
     cluster.start(lost, 3);
@@ -342,7 +342,7 @@ fn a_follower_catches_up_though_the_log_is_compacted_while_it_fetches_the_state(
             cluster.mount_says(leader, ToNode::Commands(vec![Cluster::mkdir(session, number)]));
             cluster.pass(1_000_000);
             let peer = cluster.peers.get_mut(&leader).unwrap();
-            peer.machine.keep_log_tail(0);
+            peer.machine.keep_log_tail(0, 1 << 20);
             peer.inbox.push(Input::Checkpointed(peer.machine.here.consensus.log().stored.0));
         }
     };

@@ -174,7 +174,7 @@ fn a_node_that_fetches_a_snapshot_holds_nobody_up() {
     cluster.pass(200_000);
     assert_eq!(cluster.machine(leader).status().inodes, 4, "and it is applied");
     let machine = &mut cluster.peers.get_mut(&leader).unwrap().machine;
-    machine.keep_log_tail(0);
+    machine.keep_log_tail(0, 0);
     let applied = machine.status().applied;
     cluster.peers.get_mut(&leader).unwrap().inbox.push(Input::Checkpointed(applied));
     cluster.settle();

@@ -309,7 +309,7 @@ fn a_fetched_state_of_a_later_version_is_not_taken() {
     cluster.state_is_fetched = true;
     for peer in cluster.peers.values_mut() {
         let stored = peer.machine.here.consensus.log().stored;
-        peer.machine.keep_log_tail(0);
+        peer.machine.keep_log_tail(0, 0);
         peer.inbox.push(Input::Checkpointed(stored.0));
     }
     cluster.settle();
