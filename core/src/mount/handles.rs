@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Opened {
     pub(super) ino: Ino,
+    /// The user who has opened it.
+    uid: u32,
     pub(super) write: bool,
     /// Whether the kernel may keep what is read through this handle.
     pub(super) cached: bool,
@@ -33,13 +35,13 @@ pub(super) struct Handles {
 
 impl Handles {
     /// Turns the end of a call into the program's answer. If the call opened an object, it gets a handle.
-    pub(super) fn enter(&mut self, end: End, write: bool, cached: bool) -> Done {
+    pub(super) fn enter(&mut self, end: End, uid: u32, write: bool, cached: bool) -> Done {
         match end {
             End::Done(done) => done,
             End::Opened(attr) => {
                 self.last += 1;
                 let handle = Handle(self.last);
-                self.opened.insert(handle, Opened { ino: attr.ino, write, cached });
+                self.opened.insert(handle, Opened { ino: attr.ino, uid, write, cached });
                 let counts = self.counts.entry(attr.ino).or_default();
                 counts.open += 1;
                 counts.write += usize::from(write);
@@ -73,6 +75,11 @@ impl Handles {
     /// Whether a program has this object open.
     pub(super) fn have(&self, ino: Ino) -> bool {
         self.counts.contains_key(&ino)
+    }
+
+    /// Whether a program of this user has an object open. For root, every program counts.
+    pub(super) fn is_open_to(&self, uid: u32, ino: Ino) -> bool {
+        self.have(ino) && (uid == 0 || self.opened.values().any(|opened| (opened.ino, opened.uid) == (ino, uid)))
     }
 
     /// Whether a program has a file open for writing.

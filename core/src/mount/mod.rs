@@ -252,9 +252,9 @@ impl MountMachine {
     /// Has a call take a step, and goes on from there until the call waits or ends.
     fn go_on(&mut self, id: CallId, step: impl FnOnce(&mut Running) -> Next) {
         let Some(running) = self.calls.get_mut(id) else { return };
-        let mut next = step(running);
+        let (uid, mut next) = (running.cred.uid, step(running));
         while let Next::Run = next {
-            next = running.run(id, self.session.id(), |ino| self.handles.have(ino), self.now);
+            next = running.run(id, self.session.id(), |ino| self.handles.is_open_to(uid, ino), self.now);
         }
         match next {
             Next::AskGroups => self.out.push(Output::Groups { call: id }),
@@ -317,7 +317,8 @@ impl MountMachine {
         // The mount's own calls rest on what has ended, and the program may make its next call once it has the answer.
         let own = self.locks.ended(id, &running.call, outcome.as_ref().err(), &self.calls);
         self.begin_own(own);
-        let outcome = outcome.map(|end| self.handles.enter(end, running.call.writes(), valid.pages != Pages::No));
+        let outcome = outcome
+            .map(|end| self.handles.enter(end, running.cred.uid, running.call.writes(), valid.pages != Pages::No));
         if is_a_programs(id) {
             self.respond(id, outcome, valid);
         }

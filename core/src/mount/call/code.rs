@@ -125,10 +125,10 @@ fn get_lock(flow: &mut Flow<'_>, get: GetLock) -> Step<Done> {
 }
 
 /// Opens an object. The nodes refuse a file without a name, because it may be freed at any moment. But it stays while
-/// this mount has it open, and programs reach it through `/proc/PID/fd`. The kernel has checked their rights.
+/// this mount has it open. Its user may open it again through `/proc/PID/fd`, and only the kernel checks that open.
 fn open(flow: &mut Flow<'_>, ino: Ino, read: bool, write: bool, exec: bool) -> Step<Attr> {
     attr(match flow.ask(Open { ino, read, write, exec }) {
-        Err(Halt::Errno(Errno::ESTALE)) if flow.reopens => flow.ask(GetAttr { ino })?,
+        Err(Halt::Errno(Errno::ESTALE)) if (flow.is_open)(ino) => flow.ask(GetAttr { ino })?,
         outcome => outcome?,
     })
 }

@@ -61,15 +61,21 @@ pub(crate) struct Flow<'k> {
     pub(super) call: CallId,
     /// The number of times that the call began anew.
     pub(super) restarts: u32,
-    /// Whether the call opens an object that a program has open at this moment.
-    pub(super) reopens: bool,
+    /// Whether the caller has an object open at this moment.
+    pub(super) is_open: &'k dyn Fn(Ino) -> bool,
 }
 
 pub(super) type Step<T> = Result<T, Halt>;
 
 impl<'k> Flow<'k> {
-    pub(crate) fn new(known: &'k [Got], session: SessionId, call: CallId, restarts: u32, reopens: bool) -> Flow<'k> {
-        Flow { known: known.iter(), session, call, restarts, reopens }
+    pub(crate) fn new(
+        known: &'k [Got],
+        session: SessionId,
+        call: CallId,
+        restarts: u32,
+        is_open: &'k dyn Fn(Ino) -> bool,
+    ) -> Flow<'k> {
+        Flow { known: known.iter(), session, call, restarts, is_open }
     }
 
     fn next(&mut self, want: impl FnOnce() -> Want) -> Step<&'k Got> {

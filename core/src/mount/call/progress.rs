@@ -84,7 +84,7 @@ impl Running {
     }
 
     /// Runs the call's code from its first line, over everything that is known. The call ends, or names what it needs.
-    /// `is_open` says whether a program has an object open.
+    /// `is_open` says whether the caller has an object open.
     pub(crate) fn run(
         &mut self,
         id: CallId,
@@ -93,8 +93,7 @@ impl Running {
         now: u64,
     ) -> Next {
         self.want = None;
-        let reopens = matches!(self.call, Call::Open { ino, .. } if is_open(ino));
-        let mut flow = Flow::new(&self.known, session.unwrap_or(SessionId(0)), id, self.restarts, reopens);
+        let mut flow = Flow::new(&self.known, session.unwrap_or(SessionId(0)), id, self.restarts, &is_open);
         match run(&self.call, &mut flow) {
             Ok(end) => Next::End(Ok(end)),
             Err(Halt::Errno(errno)) => Next::End(Err(errno)),

@@ -197,11 +197,13 @@ fn an_orphan_is_not_freed_before_its_writes_are_applied() {
 }
 
 #[test]
-fn an_orphan_is_opened_again_only_while_it_is_open() {
-    for is_open in [true, false] {
+fn an_orphan_is_opened_again_only_while_its_user_has_it_open() {
+    for (uid, is_open, succeeds) in [(1, true, true), (0, true, true), (1, false, false), (77, true, false)] {
         let mut s = Script::with_an_orphan();
         s.out.clear();
-        let call = s.call(Call::Open { ino: ORPHAN, read: true, write: false, exec: false });
+        s.calls += 1;
+        let (call, open) = (CallId(s.calls), Call::Open { ino: ORPHAN, read: true, write: false, exec: false });
+        s.give(Input::Call { id: call, cred: Cred { uid, gid: 1, groups: None }, call: open });
         let question =
             |message| if let ToNode::Ask { id, query: Query::Open(_), .. } = message { Some(id) } else { None };
         let id = s.told().into_iter().find_map(question).expect("only the leader may open an orphan");
@@ -210,7 +212,7 @@ fn an_orphan_is_opened_again_only_while_it_is_open() {
         }
         s.out.clear();
         s.says(ToMount::Answer { id, reply: Reply::Failed(Errno::ESTALE), facts: Vec::new() });
-        assert!(matches!(&s.outcomes()[..], [(ended, outcome)] if *ended == call && outcome.is_ok() == is_open));
+        assert!(matches!(&s.outcomes()[..], [(ended, outcome)] if *ended == call && outcome.is_ok() == succeeds));
     }
 }
 
