@@ -99,6 +99,10 @@ pub const GROUPS_MAX: usize = 65_536;
 /// client waits. The bytes are as many as a link of 1 Gbit/s carries in 34 ms: more would only wait elsewhere.
 pub const SESSION_WINDOW: usize = 1024;
 pub const SESSION_WINDOW_BYTES: usize = 4 * 1024 * 1024;
+
+/// The most bytes of commands in one message of a mount. Only a whole message is a sign of life, and a link of 1 Mbit/s
+/// carries this one in 2 s.
+pub const COMMANDS_MESSAGE_BYTES: usize = 256 * 1024;
 /// The most commands in one Raft entry, and their bytes together.
 pub const BATCH_COMMANDS_MAX: usize = 1024;
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;

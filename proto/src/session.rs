@@ -6,8 +6,8 @@ use crate::field::{Field, Message, at_most, messages, need};
 use crate::listed::{read_answer, wire_answer};
 use crate::ops::is_clusters_own;
 use crate::v1::{self, to_mount, to_node};
-use crate::{CLIENT_MAX, FORMAT_OLDEST, FORMAT_VERSION, MESSAGE_MAX, SPEAKS};
-use baton_core::limits::SESSION_WINDOW;
+use crate::{CLIENT_MAX, FORMAT_OLDEST, FORMAT_VERSION, SPEAKS};
+use baton_core::limits::{COMMANDS_MESSAGE_BYTES, SESSION_WINDOW};
 use baton_core::meta::{
     Op, Query,
     ops::{SliceRef, WriteData},
@@ -36,14 +36,14 @@ pub(crate) fn read_commands(wire: v1::Commands) -> Result<Vec<Command>, BadMessa
     need(wire.commands, "commands")
 }
 
-/// Splits commands into lists that fit into one message each, in their order.
+/// Splits commands into lists for one message each, in their order. A longer command travels alone.
 pub fn in_messages(commands: Vec<Command>) -> Vec<Vec<Command>> {
     let mut lists = Vec::new();
     let mut list = Vec::new();
     let mut bytes = 0;
     for command in commands {
         let more = room_for(&command);
-        if !list.is_empty() && (list.len() == SESSION_WINDOW || bytes + more > MESSAGE_MAX) {
+        if !list.is_empty() && bytes + more > COMMANDS_MESSAGE_BYTES {
             lists.push(std::mem::take(&mut list));
             bytes = 0;
         }

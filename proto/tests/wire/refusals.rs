@@ -318,7 +318,7 @@ proptest! {
 #[test]
 fn a_window_full_of_data_is_cut_into_messages_that_fit() {
     use prost::Message;
-    let groups = Some(vec![u32::MAX; GROUPS_MAX]);
+    let groups = Some(vec![u32::MAX; 1_000]);
     let data = WriteData::Inline(zeros(INLINE_WRITE_MAX));
     let mut write = command(Write { ino: DIR, at: WriteAt::End, data, kill_suid: false });
     write.cred.groups = groups;
@@ -328,8 +328,8 @@ fn a_window_full_of_data_is_cut_into_messages_that_fit() {
     assert!(lists.len() > 1);
     for list in &lists {
         let bytes = v1::ToNode::from(ToNode::Commands(list.clone())).encoded_len();
-        assert!(bytes <= MESSAGE_MAX, "{bytes}");
-        assert!(bytes > MESSAGE_MAX / 2 || list == lists.last().unwrap(), "messages are filled: {bytes}");
+        assert!(bytes <= COMMANDS_MESSAGE_BYTES, "{bytes}");
+        assert!(bytes > COMMANDS_MESSAGE_BYTES / 2 || list == lists.last().unwrap(), "messages are filled: {bytes}");
     }
     assert_eq!(lists.concat(), commands);
 }

@@ -5,12 +5,17 @@
 //! order, so otherwise nothing is lost, however slow the link is, and sending twice makes it slower.
 
 use super::resend::{RESEND_US, twice};
-use crate::limits::{SESSION_WINDOW, SESSION_WINDOW_BYTES};
+use crate::limits::{COMMANDS_MESSAGE_BYTES, SESSION_WINDOW, SESSION_WINDOW_BYTES};
 use crate::meta::Op;
 use crate::mount::call::CallId;
 use crate::session::{Command, ToNode};
 use crate::types::{Cred, SessionId};
 use std::collections::BTreeMap;
+
+/// The first reply cannot come before a whole message has arrived. The usual patience covers this many bytes, and each
+/// further one gets its time on a link of 0.5 Mbit/s.
+const BYTES_AT_ONCE: usize = 64 << 10;
+const BYTE_US: u64 = 16;
 
 /// A command, the call that it belongs to, and the number of the message that first carried it.
 pub(crate) struct Sent {
@@ -92,7 +97,8 @@ impl Commands {
 
     /// Returns all commands, to be sent again, if the first one has waited for long enough.
     pub(super) fn late_again(&mut self, now: u64) -> Option<ToNode> {
-        if self.unanswered.is_empty() || now < self.since + self.patience {
+        let on_its_way = self.bytes.min(COMMANDS_MESSAGE_BYTES).saturating_sub(BYTES_AT_ONCE) as u64 * BYTE_US;
+        if self.unanswered.is_empty() || now < self.since + self.patience + on_its_way {
             return None;
         }
         (self.since, self.patience) = (now, twice(self.patience));

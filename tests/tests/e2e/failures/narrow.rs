@@ -1,7 +1,7 @@
 //! Slow links: a transfer that takes long goes through, and is not begun again and again.
 
 use crate::semantics::ahead::held_file;
-use baton_tests::harness::{Cluster, Mount, Narrow, sh};
+use baton_tests::harness::{Cluster, Mount, Narrow, random, sh};
 use rustix::fs::OFlags;
 use rustix::process::Signal;
 use std::io::Write;
@@ -38,4 +38,23 @@ fn a_mount_that_ends_sends_its_last_changes_however_long_that_takes() {
     writer.process().signal(Signal::TERM);
     assert!(writer.process().wait_for_end(Duration::from_secs(120)).success(), "{}", writer.process().said());
     assert_eq!(sh(cluster.mount().dir(), "tr -d . < file | wc -c"), format!("{BYTES}\n"));
+}
+
+/// Short files travel with the commands. All of these take longer than a session lasts without a sign of life.
+#[test]
+fn many_short_files_go_over_a_slow_link_without_the_loss_of_the_session() {
+    let cluster = Cluster::start();
+    let way = Narrow::to(cluster.address(cluster.leader()), BYTES_A_SECOND);
+    let writer = Mount::start_with(&way.address(), &["-o", "stay"]);
+    held_file(&cluster, &writer, "first", OFlags::empty());
+    let began = Instant::now();
+    let folder = writer.folder("files");
+    (0..100).for_each(|number| std::fs::write(folder.join(number.to_string()), random(number, 30_000)).unwrap());
+    writer.sync();
+    assert!(began.elapsed() < Duration::from_secs(60), "the files were sent again: {:?}", began.elapsed());
+    let reader = cluster.mount();
+    assert!(
+        (0..100)
+            .all(|number| std::fs::read(reader.path(&format!("files/{number}"))).unwrap() == random(number, 30_000))
+    );
 }
