@@ -93,7 +93,7 @@ impl MountMachine {
     }
 
     pub(super) fn answered(&mut self, id: u64, mut reply: Reply, facts: Vec<Fact>) {
-        let (now, Some(asked)) = (self.now, self.session.answered(id)) else { return };
+        let (now, Some(asked)) = (self.now, self.session.answered(id, self.now)) else { return };
         let Question { call, ref query, said, .. } = asked;
         if let (RENEWAL, Reply::Done(Answer::Terms(terms))) = (call, &reply) {
             self.copies.is_heard(said);

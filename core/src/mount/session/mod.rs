@@ -161,8 +161,8 @@ impl Session {
         }
     }
 
-    pub(super) fn answered(&mut self, id: u64) -> Option<Question> {
-        self.questions.answered(id)
+    pub(super) fn answered(&mut self, id: u64, now: u64) -> Option<Question> {
+        self.questions.answered(id, now)
     }
 
     pub(super) fn is_asking(&self, call: CallId) -> bool {

@@ -46,6 +46,9 @@ impl Asked {
 pub(super) struct Questions {
     asked: BTreeMap<u64, Asked>,
     last: u64,
+    /// The highest number that was answered, and the time of the last answer.
+    highest_answered: u64,
+    answered_at: u64,
 }
 
 impl Questions {
@@ -58,7 +61,8 @@ impl Questions {
         message
     }
 
-    pub(super) fn answered(&mut self, id: u64) -> Option<Question> {
+    pub(super) fn answered(&mut self, id: u64, now: u64) -> Option<Question> {
+        (self.highest_answered, self.answered_at) = (self.highest_answered.max(id), now);
         self.asked.remove(&id).map(|asked| asked.question)
     }
 
@@ -83,9 +87,34 @@ impl Questions {
         self.asked.iter_mut().map(|(id, asked)| asked.again(*id, now, RESEND_US)).collect()
     }
 
-    /// Returns the questions that have had no answer for too long, to be sent again.
+    /// Returns the questions that have had no answer for too long, to be sent again. While earlier ones are being
+    /// answered, a question is only waiting for its turn on a slow link.
     pub(super) fn late_again(&mut self, now: u64) -> Vec<ToNode> {
-        let late = self.asked.iter_mut().filter(|(_, asked)| now >= asked.at + asked.patience);
+        let since =
+            |id: u64, asked: &Asked| if id < self.highest_answered { asked.at } else { asked.at.max(self.answered_at) };
+        let late = self.asked.iter_mut().filter(|(id, asked)| now >= since(**id, asked) + asked.patience);
         late.map(|(id, asked)| asked.again(*id, now, twice(asked.patience))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::ops::GetStatFs;
+
+    #[test]
+    fn a_question_is_sent_again_only_if_it_was_passed_over_or_the_answers_have_stopped() {
+        let mut questions = Questions::default();
+        for call in (1..=5).map(CallId) {
+            questions.ask(Question { call, cred: Cred::ROOT, query: GetStatFs {}.into(), keep: false, said: 0 }, 0);
+        }
+        questions.answered(1, RESEND_US - 1);
+        assert_eq!(questions.late_again(RESEND_US), []);
+        questions.answered(3, RESEND_US);
+        assert!(matches!(questions.late_again(RESEND_US)[..], [ToNode::Ask { id: 2, .. }]));
+        assert!(matches!(
+            questions.late_again(2 * RESEND_US)[..],
+            [ToNode::Ask { id: 4, .. }, ToNode::Ask { id: 5, .. }]
+        ));
     }
 }
