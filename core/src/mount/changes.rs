@@ -73,7 +73,7 @@ impl MountMachine {
                 if !records.is_empty() {
                     self.delegations.records.keep(records, self.now);
                     // Reads need not wait for this entry, and no data is lost with it.
-                    self.journal.record(cred, replay, std::iter::empty());
+                    self.journal.record(cred, replay, std::iter::empty(), self.now);
                 }
                 self.go_on(id, |running| running.changed(answer));
             }
@@ -118,7 +118,7 @@ impl MountMachine {
         self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay.op, &used, mount));
         replay.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));
         replay.made.into_iter().for_each(|made| self.cover_object(made));
-        self.journal.record(cred, replay, used.into_iter());
+        self.journal.record(cred, replay, used.into_iter(), self.now);
         self.out.push(Output::Ahead(id));
         self.go_on(id, |running| running.changed(answer));
     }
@@ -177,7 +177,7 @@ impl MountMachine {
         let now = self.now;
         for (number, reply) in replies {
             let Some(sent) = self.session.replied(number, now) else { continue };
-            self.journal.replied(number);
+            self.journal.replied(number, now);
             let Some(reply) = self.delegations.replied(&sent.command.op, reply, now) else {
                 self.fenced();
                 return self.finish(sent.call, Err(Errno::EIO));

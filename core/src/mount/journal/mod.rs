@@ -19,7 +19,7 @@ mod uploads;
 use super::call::CallId;
 use super::io::{Output, SliceFault};
 use super::under_way::JOURNAL;
-use crate::limits::{INLINE_WRITE_MAX, JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX};
+use crate::limits::{INLINE_WRITE_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX};
 use crate::meta::Op;
 use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
 use crate::types::{Cred, Ino, NodeId, SliceId};
@@ -54,7 +54,7 @@ pub(super) struct Entry {
     pub(super) cred: Cred,
     pub(super) op: Op,
     position: u64,
-    bytes: usize,
+    load: Load,
     lacks_slice: bool,
 }
 
@@ -67,7 +67,14 @@ struct Open {
 struct Sent {
     number: u64,
     position: u64,
+    load: Load,
+}
+
+/// The bytes of a change that was made ahead, and the time of the program's call.
+#[derive(Clone, Copy, Default)]
+struct Load {
     bytes: usize,
+    since: u64,
 }
 
 impl Entry {
@@ -83,42 +90,42 @@ impl Entry {
 /// Entering.
 impl Journal {
     pub(super) fn is_full(&self) -> bool {
-        self.unsent.len() + self.sent.len() >= JOURNAL_COMMANDS_MAX || self.bytes >= JOURNAL_BYTES_MAX
+        self.unsent.len() + self.sent.len() >= JOURNAL_COMMANDS_MAX || self.bytes >= self.pace.room()
     }
 
     /// Adds a command that is due at once.
     pub(super) fn push(&mut self, call: CallId, cred: Cred, op: Op) {
-        self.append(call, cred, op, 0);
+        self.append(call, cred, op, Load::default());
         self.due = self.last;
     }
 
     /// Adds a change of these objects that the mount has made ahead.
-    pub(super) fn record(&mut self, cred: Cred, replay: Replay, inos: impl Iterator<Item = Ino>) {
+    pub(super) fn record(&mut self, cred: Cred, replay: Replay, inos: impl Iterator<Item = Ino>, now: u64) {
         if let Op::Write(Write { ino, at: WriteAt::Offset(offset), data: WriteData::Inline(ref data), .. }) = *replay.op
         {
             self.bytes += data.len();
             if self.merge(&cred, &replay, data).is_none() {
                 let (bytes, open) =
                     (data.len(), Open { ino, end: offset + data.len() as u64, pieces: vec![data.clone()] });
-                self.append(JOURNAL, cred, replay.into(), bytes);
+                self.append(JOURNAL, cred, replay.into(), Load { bytes, since: now });
                 self.open = Some(open);
             }
         } else {
             let bytes = if let Op::SetXattr(set) = &*replay.op { set.value.len() } else { 0 };
             self.bytes += bytes;
-            self.append(JOURNAL, cred, replay.into(), bytes);
+            self.append(JOURNAL, cred, replay.into(), Load { bytes, since: now });
         }
         let is_write = self.open.is_some();
         inos.for_each(|ino| self.changed.note(ino, self.last, is_write));
     }
 
-    fn append(&mut self, call: CallId, cred: Cred, op: Op, bytes: usize) {
+    fn append(&mut self, call: CallId, cred: Cred, op: Op, load: Load) {
         self.close_write();
         self.last += 1;
         if call == JOURNAL {
             self.last_own = self.last;
         }
-        self.unsent.push_back(Entry { call, cred, op, position: self.last, bytes, lacks_slice: false });
+        self.unsent.push_back(Entry { call, cred, op, position: self.last, load, lacks_slice: false });
     }
 
     fn merge(&mut self, cred: &Cred, next: &Replay, data: &Bytes) -> Option<()> {
@@ -126,9 +133,9 @@ impl Journal {
         let Op::Replay(first) = &mut last.op else { return None };
         let (Op::Write(a), Op::Write(b)) = (&*first.op, &*next.op) else { return None };
         let continues = (a.ino, a.kill_suid, WriteAt::Offset(open.end), &last.cred) == (b.ino, b.kill_suid, b.at, cred);
-        (continues && last.bytes + data.len() <= REPLAYED_WRITE_MAX).then(|| {
+        (continues && last.load.bytes + data.len() <= REPLAYED_WRITE_MAX).then(|| {
             (first.stamp, first.outcome, first.merged) = (next.stamp, next.outcome, first.merged + 1);
-            last.bytes += data.len();
+            last.load.bytes += data.len();
             open.end += data.len() as u64;
             open.pieces.push(data.clone());
         })
@@ -188,14 +195,15 @@ impl Journal {
         if has_room(next.op.weight() + next.cred.weight()) { self.unsent.pop_front() } else { None }
     }
 
-    pub(super) fn sends(&mut self, &Entry { position, bytes, .. }: &Entry, number: u64) {
-        self.sent.push_back(Sent { number, position, bytes });
+    pub(super) fn sends(&mut self, &Entry { position, load, .. }: &Entry, number: u64) {
+        self.sent.push_back(Sent { number, position, load });
     }
 
-    pub(super) fn replied(&mut self, number: u64) {
+    pub(super) fn replied(&mut self, number: u64, now: u64) {
         for sent in self.sent.drain(..self.sent.partition_point(|sent| sent.number <= number)) {
             self.applied = sent.position;
-            self.bytes -= sent.bytes;
+            self.bytes -= sent.load.bytes;
+            self.pace.applied(sent.load.bytes, now - sent.load.since);
         }
         self.changed.forget_writes(self.applied);
     }

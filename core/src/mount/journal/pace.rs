@@ -1,27 +1,50 @@
-//! Decides when the journal sends changes that nobody waits for.
+//! Decides when the journal sends changes that nobody waits for, and how many bytes it takes.
 //!
 //! Each sending costs a sync on every node, however few changes it has. So the first change goes at once, and the
 //! pauses grow for as long as more changes follow. A large batch is worth its sync, and takes only the shortest pause.
+//!
+//! Every later command waits for the journal's bytes. So their room follows the speed of the link and the nodes: it
+//! grows with bytes that were applied in time, and shrinks with those that took longer.
 
 use crate::limits::{JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX};
 
 pub(super) const PAUSE_MIN_US: u64 = 10_000;
 const PAUSE_MAX_US: u64 = 80_000;
-/// The size of a large batch. The journal has room for several, so programs go on while one is on its way.
-const MANY_COMMANDS: u64 = JOURNAL_COMMANDS_MAX as u64 / 8;
-const MANY_BYTES: usize = JOURNAL_BYTES_MAX / 8;
+/// The number of large batches that the journal has room for, so that programs go on while one is on its way.
+const BATCHES: usize = 8;
+const MANY_COMMANDS: u64 = (JOURNAL_COMMANDS_MAX / BATCHES) as u64;
+/// The room for bytes at first and at least, and the time in which they should be applied.
+pub(super) const ROOM_FIRST: usize = 8 << 20;
+const ROOM_MIN: usize = 1 << 20;
+const IN_TIME_US: u64 = 2_000_000;
 
-#[derive(Default)]
 pub(super) struct Pace {
     /// The time of the last sending, and the pause after it.
     sent: u64,
     pause: u64,
+    room: usize,
+}
+
+impl Default for Pace {
+    fn default() -> Pace {
+        Pace { sent: 0, pause: 0, room: ROOM_FIRST }
+    }
 }
 
 impl Pace {
+    pub(super) fn room(&self) -> usize {
+        self.room
+    }
+
+    /// Notes that bytes were applied this long after the program's call.
+    pub(super) fn applied(&mut self, bytes: usize, took: u64) {
+        let room = if took <= IN_TIME_US { self.room + bytes } else { self.room.saturating_sub(bytes) };
+        self.room = room.clamp(ROOM_MIN, JOURNAL_BYTES_MAX);
+    }
+
     /// Whether these gathered changes are to be sent now.
     pub(super) fn sends(&mut self, commands: u64, bytes: usize, now: u64) -> bool {
-        let is_large = commands >= MANY_COMMANDS || bytes >= MANY_BYTES;
+        let is_large = commands >= MANY_COMMANDS || bytes >= self.room / BATCHES;
         let waited = now - self.sent;
         let sends = waited >= if is_large { self.pause.min(PAUSE_MIN_US) } else { self.pause };
         if sends {
@@ -51,8 +74,18 @@ mod tests {
     }
 
     #[test]
+    fn the_room_settles_at_about_the_bytes_that_are_applied_in_time() {
+        let settled = |bytes_a_second: usize| {
+            let mut pace = Pace::default();
+            (0..1_000).for_each(|_| pace.applied(1 << 20, (pace.room * 1_000_000 / bytes_a_second) as u64));
+            pace.room >> 20
+        };
+        assert_eq!([100_000, 10 << 20, 1 << 30].map(settled), [1, 20, 64]);
+    }
+
+    #[test]
     fn large_batches_take_the_shortest_pause() {
-        for batch in [(MANY_COMMANDS, 0), (1, MANY_BYTES)] {
+        for batch in [(MANY_COMMANDS, 0), (1, ROOM_FIRST / BATCHES)] {
             assert_eq!(sendings(&mut Pace::default(), batch, 0..50), [0, 10, 20, 30, 40]);
         }
     }

@@ -1,4 +1,4 @@
-use super::pace::PAUSE_MIN_US;
+use super::pace::{PAUSE_MIN_US, ROOM_FIRST};
 use super::*;
 use crate::limits::XATTR_VALUE_MAX;
 use crate::meta::ops::{Reserve, SetAttr, SetXattr, XattrHow};
@@ -14,7 +14,7 @@ fn write(journal: &mut Journal, ino: u64, offset: u64, len: usize) {
 
 fn record(journal: &mut Journal, ino: Ino, op: impl Into<Op>) {
     let replay = Replay { op: Box::new(op.into()), stamp: Stamp::default(), made: None, merged: 0, outcome: 0 };
-    journal.record(Cred::ROOT, replay, [ino].into_iter());
+    journal.record(Cred::ROOT, replay, [ino].into_iter(), 0);
 }
 
 /// Sends everything that is ready. Returns the number of inline bytes in each command.
@@ -73,9 +73,9 @@ fn reads_find_the_writes_since_the_last_other_change_until_these_are_applied() {
     }
     assert_eq!(found(&journal), (vec![(7, 1), (0, 7), (1, 5)], false));
     send(&mut journal, 0);
-    journal.replied(3);
+    journal.replied(3, 0);
     assert_eq!(found(&journal), (vec![(0, 8)], true));
-    journal.replied(5);
+    journal.replied(5, 0);
     assert_eq!(found(&journal), (vec![], false));
 }
 
@@ -83,10 +83,10 @@ fn reads_find_the_writes_since_the_last_other_change_until_these_are_applied() {
 fn extended_attributes_count_towards_the_bytes() {
     let (mut journal, ino, name) = (Journal::default(), Ino(2), XattrName::new(b"user.a").unwrap());
     let set = SetXattr { ino, name, value: vec![1; XATTR_VALUE_MAX].into(), how: XattrHow::Either };
-    (0..JOURNAL_BYTES_MAX / XATTR_VALUE_MAX).for_each(|_| record(&mut journal, ino, set.clone()));
+    (0..ROOM_FIRST / XATTR_VALUE_MAX).for_each(|_| record(&mut journal, ino, set.clone()));
     assert!(journal.is_full());
     send(&mut journal, 0);
-    journal.replied(1);
+    journal.replied(1, 0);
     assert!(!journal.is_full());
 }
 
@@ -97,7 +97,7 @@ fn only_replies_make_room_and_end_a_wait() {
     assert!(journal.wait(CallId(1), None) && journal.wait(CallId(2), Some(Ino(5))));
     send(&mut journal, 0);
     assert!(journal.is_full() && journal.next_waiting().is_none());
-    journal.replied(5);
+    journal.replied(5, 0);
     assert_eq!((journal.is_full(), journal.next_waiting(), journal.next_waiting()), (false, Some(CallId(2)), None));
     let (unsaved, waited) = journal.end();
     assert_eq!((unsaved[0], waited), (Ino(6), vec![CallId(1)]));
