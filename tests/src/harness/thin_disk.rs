@@ -29,6 +29,11 @@ impl ThinDisk {
         outcome
     }
 
+    /// Returns the file with the blocks that the device has: all that a power cut would leave.
+    pub fn image(&self) -> PathBuf {
+        self.pool.path().join("image")
+    }
+
     pub fn path(&self) -> &Path {
         &self.at
     }

@@ -4,12 +4,13 @@ use super::aside::names_beside;
 use super::hidden::{Hidden, in_folder, last_of, staged};
 use super::late::Late;
 use super::location::{Location, errno};
+use super::place::Place;
 use super::plan::{Below, Body, Side, Thing};
 use super::rules::Rules;
 use baton_core::meta::ops::RenameHow;
 use baton_core::types::Errno;
 use baton_fs_mount::tree::{Why, is_part};
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, Permissions};
@@ -34,8 +35,13 @@ impl Here {
         Here { root, late: Late::default() }
     }
 
+    /// Returns the full path, for messages and watches. Files are reached by [`Self::place`].
     pub(super) fn at(&self, path: &[u8]) -> PathBuf {
         if path.is_empty() { self.root.clone() } else { self.root.join(OsStr::from_bytes(path)) }
+    }
+
+    pub(super) fn place(&self, path: &[u8]) -> io::Result<Place> {
+        Place::find(&self.root, path)
     }
 
     /// Returns the path relative to the folder, or nothing for a path outside.
@@ -45,7 +51,9 @@ impl Here {
 
     /// Opens a file, unless its name leads to another one by now.
     pub(super) fn open(&self, path: &[u8], thing: &Thing) -> io::Result<Option<File>> {
-        let Some(file) = gone_is_none(File::open(self.at(path)))? else { return Ok(None) };
+        let Some(file) = gone_is_none(self.place(path).and_then(|place| place.open(OFlags::RDONLY)))? else {
+            return Ok(None);
+        };
         Ok((identity(&file.metadata()?) == thing.id).then_some(file))
     }
 
@@ -66,11 +74,13 @@ impl Here {
 
     fn keep_content(&self, name: &[u8], mut file: &File) -> Result<Below, Why> {
         let (made, about) = (staged(name), file.metadata()?);
-        let mut copy = File::create_new(self.at(&made))?;
+        let mut copy = self.place(&made)?.create()?;
         file.rewind()?;
         io::copy(&mut file, &mut copy)?;
-        copy.set_permissions(about.permissions())?;
+        // The copy belongs to this user, so it must not get another user's setuid bit.
+        copy.set_permissions(Permissions::from_mode(about.mode() & 0o777))?;
         copy.set_modified(about.modified()?)?;
+        copy.sync_data()?;
         let time = about.mtime().saturating_mul(1_000_000_000);
         for beside in names_beside(name, Side::Here, None, time) {
             match self.rename(&made, &beside, RenameHow::NoReplace) {
@@ -84,7 +94,7 @@ impl Here {
     /// Returns the current path of something hidden. Hidden names are unique, so it is found even if its folder was
     /// renamed.
     fn find_hidden(&self, at: &[u8]) -> io::Result<Option<Below>> {
-        if gone_is_none(fs::symlink_metadata(self.at(at)))?.is_some() {
+        if gone_is_none(self.place(at).and_then(|place| fs::symlink_metadata(place.path())))?.is_some() {
             return Ok(Some(at.to_vec()));
         }
         let name = OsStr::from_bytes(last_of(at));
@@ -103,7 +113,7 @@ impl Here {
     }
 
     fn walk_into(&self, path: &[u8], rules: &Rules, found: &mut BTreeMap<Below, Thing>) -> io::Result<()> {
-        let entries = match fs::read_dir(self.at(path)) {
+        let entries = match self.place(path).and_then(|place| place.list()) {
             Err(error) if is_gone(&error) => return Ok(()),
             // The system's error does not name the folder.
             Err(error) => {
@@ -117,10 +127,10 @@ impl Here {
             let below = in_folder(path, entry.file_name().as_bytes());
             if let Some(about) = gone_is_none(entry.metadata())? {
                 if is_part(&below) {
-                    remove_forgotten(&about, &entry.path());
+                    self.remove_forgotten(&about, &below);
                     continue;
                 }
-                let Some(thing) = thing(&about, &entry.path())? else { continue };
+                let Some(thing) = thing(&about, || self.read_link(&below))? else { continue };
                 let is_folder = thing.is_folder();
                 if rules.skip(&below, is_folder) {
                     continue;
@@ -133,18 +143,23 @@ impl Here {
         }
         Ok(())
     }
-}
 
-/// Removes a hidden file that a killed run left behind. A newer one stays, because another command may be at work on
-/// it. The age is that of the inode's last change, because the file's own time may be set to an old one already.
-fn remove_forgotten(about: &Metadata, path: &Path) {
-    if about.ctime() + FORGOTTEN_AFTER_SECS < jiff::Timestamp::now().as_second() {
-        let _gone = fs::remove_file(path);
+    fn read_link(&self, path: &[u8]) -> io::Result<PathBuf> {
+        fs::read_link(self.place(path)?.path())
+    }
+
+    /// Removes a hidden file that a killed run left behind. A newer one stays, because another command may be at work
+    /// on it. The age is that of the inode's last change, because the file's own time may be set to an old one already.
+    fn remove_forgotten(&self, about: &Metadata, path: &[u8]) {
+        if about.ctime() + FORGOTTEN_AFTER_SECS < jiff::Timestamp::now().as_second() {
+            let _gone = self.remove(path, false);
+        }
     }
 }
 
 fn is_gone(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+    let is_a_link_now = error.raw_os_error() == Some(Errno::ELOOP.code());
+    is_a_link_now || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
 /// Turns the error for a missing file into `None`: a file that is removed during a look counts as missing.
@@ -163,14 +178,14 @@ pub(super) fn identity(about: &Metadata) -> u64 {
     about.ino() ^ born.map_or(0, |born| born.as_nanos() as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
-fn thing(about: &Metadata, path: &Path) -> io::Result<Option<Thing>> {
+fn thing(about: &Metadata, read_link: impl FnOnce() -> io::Result<PathBuf>) -> io::Result<Option<Thing>> {
     let nanos = about.mtime().saturating_mul(1_000_000_000).saturating_add(about.mtime_nsec());
     let (time, body) = if about.is_dir() {
         (0, Body::Folder)
     } else if about.is_file() {
         (nanos, Body::File { size: about.len(), mark: mark(nanos, jiff::Timestamp::now()) })
     } else if about.is_symlink() {
-        let Some(target) = gone_is_none(fs::read_link(path))? else { return Ok(None) };
+        let Some(target) = gone_is_none(read_link())? else { return Ok(None) };
         (nanos, Body::Link(target.into_os_string().into_vec()))
     } else {
         return Ok(None);
@@ -187,9 +202,8 @@ fn mark(changed: i64, now: jiff::Timestamp) -> i64 {
 
 impl Location for Here {
     fn look(&self, path: &[u8]) -> Result<Option<Thing>, Why> {
-        let at = self.at(path);
-        match gone_is_none(fs::symlink_metadata(&at))? {
-            Some(about) => Ok(thing(&about, &at)?),
+        match gone_is_none(self.place(path).and_then(|place| fs::symlink_metadata(place.path())))? {
+            Some(about) => Ok(thing(&about, || self.read_link(path))?),
             None => Ok(None),
         }
     }
@@ -215,32 +229,33 @@ impl Location for Here {
             RenameHow::Exchange => RenameFlags::EXCHANGE,
             _ => RenameFlags::NOREPLACE,
         };
-        let (from, to) = (self.at(from), self.at(to));
-        let outcome = renameat_with(CWD, &from, CWD, &to, flags).map_err(|error| Why::Local(error.into()));
-        match outcome {
+        let (from, to) = (self.place(from)?, self.place(to)?);
+        match renameat_with(CWD, from.path(), CWD, to.path(), flags) {
             // Some file systems know neither flag. There, nobody else may write in the meantime.
-            Err(why) if errno(&why) == Some(Errno::EINVAL) => Ok(plainly(&from, &to, how)?),
-            outcome => outcome,
+            Err(rustix::io::Errno::INVAL) => plainly(from.path(), to.path(), how)?,
+            outcome => outcome.map_err(io::Error::from)?,
         }
+        // The journal will say that the name is there. If a power cut took it away, that would pass for a removal.
+        Ok(to.sync_folder()?)
     }
 
     fn remove(&self, path: &[u8], is_folder: bool) -> Result<(), Why> {
-        let at = self.at(path);
+        let place = self.place(path)?;
         if is_folder {
-            fs::remove_dir(at)?
+            fs::remove_dir(place.path())?
         } else {
-            fs::remove_file(at)?
+            fs::remove_file(place.path())?
         }
         Ok(())
     }
 
     fn discard(&self, hidden: &Hidden) -> Result<Option<Below>, Why> {
         let Some(now) = self.find_hidden(&hidden.at)? else { return Ok(None) };
-        let at = self.at(&now);
-        let about = fs::symlink_metadata(&at)?;
+        let place = self.place(&now)?;
+        let about = fs::symlink_metadata(place.path())?;
         // A file that this process may not read is not held open.
-        let file = if about.is_file() { File::open(&at).ok() } else { None };
-        if thing(&about, &at)?.is_none_or(|found| !hidden.knows(&found)) {
+        let file = if about.is_file() { place.open(OFlags::RDONLY).ok() } else { None };
+        if thing(&about, || self.read_link(&now))?.is_none_or(|found| !hidden.knows(&found)) {
             return Ok(Some(now));
         }
         match self.remove(&now, about.is_dir()) {
@@ -254,16 +269,18 @@ impl Location for Here {
     }
 
     fn make_folder(&self, path: &[u8], mode: u16) -> Result<(), Why> {
-        fs::create_dir(self.at(path))?;
-        self.set_mode(path, mode)
+        let place = self.place(path)?;
+        fs::create_dir(place.path())?;
+        place.set_mode(mode)?;
+        Ok(place.sync_folder()?)
     }
 
     fn make_link(&self, path: &[u8], target: &[u8]) -> Result<(), Why> {
-        Ok(symlink(OsStr::from_bytes(target), self.at(path))?)
+        Ok(symlink(OsStr::from_bytes(target), self.place(path)?.path())?)
     }
 
     fn set_mode(&self, path: &[u8], mode: u16) -> Result<(), Why> {
-        Ok(fs::set_permissions(self.at(path), Permissions::from_mode(mode.into()))?)
+        Ok(self.place(path)?.set_mode(mode)?)
     }
 }
 
@@ -310,6 +327,28 @@ mod tests {
     }
 
     #[test]
+    fn nothing_is_read_or_changed_through_a_link() {
+        let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::write(outside.path().join("secret"), "").unwrap();
+        symlink(outside.path(), root.path().join("d")).unwrap();
+        fs::write(root.path().join("file"), "").unwrap();
+        let here = Here::new(root.path().to_owned());
+        assert_eq!(here.look(b"d/secret").unwrap(), None);
+        let mut found = BTreeMap::new();
+        here.walk_into(b"d", &Rules::read(root.path(), &[]).unwrap(), &mut found).unwrap();
+        assert!(found.is_empty());
+        let changes = [
+            here.make_link(b"d/link", b"target"),
+            here.make_folder(b"d/folder", 0o755),
+            here.rename(b"file", b"d/file", RenameHow::NoReplace),
+            here.remove(b"d/secret", false),
+            here.set_mode(b"d/secret", 0o777),
+            here.set_mode(b"d", 0o777),
+        ];
+        assert!(changes.iter().all(Result::is_err), "{changes:?}");
+    }
+
+    #[test]
     fn a_new_file_is_not_taken_for_one_that_was_removed() {
         let path = std::env::temp_dir().join(format!("baton-identity-{}", std::process::id()));
         let mut known = std::collections::HashSet::new();
@@ -338,10 +377,12 @@ mod tests {
             assert_eq!(here.discard(&hidden).unwrap(), None);
         }
         open.write_all(b"late!").unwrap();
+        open.set_permissions(Permissions::from_mode(0o4755)).unwrap();
         assert_eq!(here.keep_late(false).unwrap(), [], "more may come");
         let kept = here.keep_late(true).unwrap();
         assert!(kept.len() == 1 && kept[0].0 == b"written", "{kept:?}");
         assert_eq!(fs::read(here.at(&kept[0].1)).unwrap(), b"late!");
+        assert_eq!(fs::metadata(here.at(&kept[0].1)).unwrap().mode() & 0o7777, 0o755);
         assert_eq!(fs::read_dir(&folder).unwrap().count(), 1);
         fs::remove_dir_all(folder).unwrap();
     }

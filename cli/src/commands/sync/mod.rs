@@ -20,6 +20,7 @@ mod late;
 mod location;
 mod news;
 mod pass;
+mod place;
 mod plan;
 mod report;
 mod rules;

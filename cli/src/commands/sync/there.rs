@@ -301,7 +301,7 @@ impl There {
 
     fn fetch_to(&self, here: &Here, to: &[u8], thing: &Thing, may_grow: bool) -> Outcome<()> {
         let file = self.tree().open(Ino(thing.id))?;
-        let mut into = File::create_new(here.at(to))?;
+        let mut into = here.place(to)?.create()?;
         file.read_into(0, &mut into, |_| {})?;
         if !may_grow && (!file.is_unchanged()? || file.attr.content.0 as i64 != mark(thing)) {
             return Ok(Err(Overtaken));

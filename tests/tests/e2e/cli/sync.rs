@@ -5,8 +5,8 @@ use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::Tree;
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves, end_session};
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, Net, Process, baton, catch, eventually, eventually_ok, folder, go_first, need_fuse,
-    number_from_env, operator, sh, sized,
+    Cluster, Delay, Dice, Mount, Net, Process, ThinDisk, baton, catch, eventually, eventually_ok, folder, go_first,
+    need_fuse, number_from_env, operator, sh, sized,
 };
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
@@ -411,4 +411,15 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
     // The end may have saved a late write on one side.
     assert!(again.lines().count() <= programs.late.len(), "it stays the same: {again}");
     assert_eq!(kept.are_same(), Ok(()));
+}
+
+/// After a power cut, a missing name would pass for a removal, and the file would be removed in the tree.
+#[test]
+fn fetched_names_are_on_the_disk_when_they_count_as_in_step() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let kept = Kept { here: disk.path().to_owned(), ..Kept::new() };
+    sh(&kept.there, "mkdir folder; echo text > folder/file");
+    kept.once(&[]);
+    let said = sh(&kept.there, &format!("debugfs -c -R 'cat /folder/file' {}", disk.image().display()));
+    assert_eq!(said, "text\n");
 }

@@ -1,0 +1,75 @@
+//! Reaches a name below the local folder without following a symbolic link.
+//!
+//! Other users can make links in the folder, here or through the tree. A path with such a link in it would lead anywhere.
+//! So each folder on the way is opened by itself, and the name is used through the last one's descriptor.
+
+use rustix::fs::{Mode, OFlags, open, openat};
+use std::ffi::OsStr;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+const STEP: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+
+/// A name in an open folder.
+pub(super) struct Place {
+    folder: OwnedFd,
+    path: PathBuf,
+}
+
+impl Place {
+    /// Fails with ENOTDIR if there is a link in the place of a folder. The empty path stands for `root` itself.
+    pub(super) fn find(root: &Path, path: &[u8]) -> io::Result<Place> {
+        let mut names = path.split(|byte| *byte == b'/');
+        let last = names.next_back().unwrap_or_default();
+        let mut folder = open(root, STEP, Mode::empty())?;
+        for name in names {
+            folder = openat(&folder, name, STEP | OFlags::NOFOLLOW, Mode::empty())?;
+        }
+        Ok(Place { path: path_of(&folder).join(OsStr::from_bytes(last)), folder })
+    }
+
+    /// Returns a path that is valid for as long as this place. Its last name may be a link.
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Opens the object itself, and not the target of a link. Does not wait for the writer of a pipe.
+    pub(super) fn open(&self, flags: OFlags) -> io::Result<File> {
+        let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        Ok(open(&self.path, flags, Mode::empty())?.into())
+    }
+
+    /// Creates a file that only this user can read.
+    pub(super) fn create(&self) -> io::Result<File> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        Ok(open(&self.path, flags, Mode::RUSR | Mode::WUSR)?.into())
+    }
+
+    pub(super) fn list(&self) -> io::Result<fs::ReadDir> {
+        fs::read_dir(path_of(&self.open(STEP)?))
+    }
+
+    pub(super) fn set_mode(&self, mode: u16) -> io::Result<()> {
+        let object = self.open(OFlags::PATH)?;
+        if object.metadata()?.is_symlink() {
+            return Err(rustix::io::Errno::LOOP.into());
+        }
+        fs::set_permissions(path_of(&object), Permissions::from_mode(mode.into()))
+    }
+
+    /// Waits until the folder's names are on the disk. Some file systems cannot do that.
+    pub(super) fn sync_folder(&self) -> io::Result<()> {
+        match File::open(path_of(&self.folder))?.sync_all() {
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
+            outcome => outcome,
+        }
+    }
+}
+
+fn path_of(open: &impl AsRawFd) -> PathBuf {
+    format!("/proc/self/fd/{}", open.as_raw_fd()).into()
+}
