@@ -89,11 +89,28 @@ impl Tree {
         &self,
         (dir, name): (Ino, &Name),
         part: &Name,
+        source: impl Read + Seek,
+        how: (u16, Stamp),
+        sent: impl FnMut(Sent),
+    ) -> Result<(), Why> {
+        let (file, used) = self.open_part((dir, name), part)?;
+        let stored = self.complete(&file, (dir, name), &used, source, how, sent);
+        if stored.is_err() && used != *part {
+            let _gone = self.remove(dir, &used, Kind::File);
+        }
+        stored
+    }
+
+    /// Sends the bytes that a part lacks, and gives it its final name.
+    fn complete(
+        &self,
+        file: &OpenFile<'_>,
+        (dir, name): (Ino, &Name),
+        part: &Name,
         mut source: impl Read + Seek,
         (mode, mtime): (u16, Stamp),
         mut sent: impl FnMut(Sent),
     ) -> Result<(), Why> {
-        let (file, part) = &self.open_part((dir, name), part)?;
         let found = file.attr.size.saturating_sub((WINDOW * CHUNK) as u64);
         if found > 0 {
             source.seek(SeekFrom::Start(found))?;
@@ -112,18 +129,20 @@ impl Tree {
     /// Opens the part of an upload, and returns it with its name. Others can guess that name, so a file of another user
     /// is not resumed, nor is one with further names. The upload gets a unique name then.
     fn open_part(&self, (dir, name): (Ino, &Name), part: &Name) -> Result<(OpenFile<'_>, Name), Errno> {
-        let found = self.create_or_open(dir, part, PART_MODE, false)?;
-        let is_of = |uid| (found.attr.uid, found.attr.nlink) == (uid, 1);
-        if !is_of(self.who.uid) {
-            // The nodes may give a guest's files to another user, and only a new file shows to which one.
-            let unique = unique_part_name(Some(name));
-            let new = self.create_or_open(dir, &unique, PART_MODE, true)?;
-            if !is_of(new.attr.uid) {
-                return Ok((new, unique));
-            }
-            self.remove(dir, &unique, Kind::File)?;
+        match self.create_or_open(dir, part, PART_MODE, true) {
+            Err(Errno::EEXIST) => {}
+            outcome => return Ok((outcome?, part.clone())),
         }
-        Ok((found, part.clone()))
+        // The nodes may give a guest's files to another user, and only a new file shows to which one.
+        let unique = unique_part_name(Some(name));
+        let new = self.create_or_open(dir, &unique, PART_MODE, true)?;
+        match self.create_or_open(dir, part, PART_MODE, false) {
+            Ok(found) if (found.attr.uid, found.attr.nlink) == (new.attr.uid, 1) => {
+                self.remove(dir, &unique, Kind::File)?;
+                Ok((found, part.clone()))
+            }
+            _ => Ok((new, unique)),
+        }
     }
 
     /// Stores bytes that can be read only once. After a failure, no incomplete file is left.

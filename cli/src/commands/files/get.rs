@@ -12,7 +12,6 @@ use baton_fs_mount::tree::{OpenFile, TreePath, Why, is_part, part_name, unique_p
 use bytes::Bytes;
 use clap::Args;
 use rustix::fs::OFlags;
-use rustix::process::geteuid;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, FileTimes, Metadata, OpenOptions, Permissions};
 use std::io::{self, Error, ErrorKind, Seek, SeekFrom, Write};
@@ -159,6 +158,12 @@ impl Fetcher<'_> {
         let found = each(at_list(self.at, attr, path)?, |(name, attr)| {
             let (path, local) = (path.join(&name), local.join(local_name(&name)));
             if attr.kind == Kind::Directory {
+                // An earlier run may have fetched this link, and whoever made it could lead this one anywhere.
+                if local.is_symlink() {
+                    let why =
+                        format!("{} is a symbolic link, and {path} is a folder. Remove the link", local.display());
+                    return Err(Failure::Failed(why));
+                }
                 return self.folder(&attr, &path, &local, give);
             }
             if together.len() == TOGETHER || bytes + attr.size > TOGETHER_BYTES {
@@ -231,6 +236,7 @@ impl Fetcher<'_> {
         let resumes = file.attr.size >= WORTH_RESUMING;
         let name = if resumes { part_name(None, (file.attr.ino, file.attr.content)) } else { unique_part_name(None) };
         let (mut into, part) = open_part(&job.local, &name)?;
+        let resumes = resumes && part.ends_with(local_name(&name));
         let mut fetch = || -> Result<bool, Why> {
             if into.try_lock().is_err() {
                 return Err(Error::other("another command is fetching it to the same place").into());
@@ -290,13 +296,17 @@ fn open_part(local: &Path, name: &Name) -> io::Result<(File, PathBuf)> {
             .open(&path)?;
         Ok::<_, Error>((file, path))
     };
-    let is_own = |about: Metadata| about.is_file() && about.uid() == geteuid().as_raw() && about.nlink() == 1;
     match open(name, true) {
-        Err(error) if error.kind() == ErrorKind::AlreadyExists => match open(name, false) {
-            Ok((file, path)) if file.metadata().is_ok_and(is_own) => Ok((file, path)),
-            _ => open(&unique_part_name(None), true),
-        },
-        outcome => outcome,
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+        outcome => return outcome,
+    }
+    // Some file systems give this user's files to another one, and only a new file shows to which one.
+    let (new, unique) = open(&unique_part_name(None), true)?;
+    let owner = new.metadata()?.uid();
+    let is_own = |about: Metadata| about.is_file() && (about.uid(), about.nlink()) == (owner, 1);
+    match open(name, false) {
+        Ok((file, path)) if file.metadata().is_ok_and(is_own) => fs::remove_file(unique).map(|()| (file, path)),
+        _ => Ok((new, unique)),
     }
 }
 

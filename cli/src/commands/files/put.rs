@@ -125,7 +125,7 @@ fn name_of(local: &Path) -> Result<Name, Failure> {
 impl Sender<'_> {
     fn begin(&self, local: &Path, about: Metadata, to: &TreePath, give: Give<'_, Job>) -> Result<(), Failure> {
         if about.is_dir() {
-            return self.folder(local, &about, to, give);
+            return self.folder(local, &about, (None, to), give);
         }
         let (dir, name) = self.at.tree.place(to).map_err(cannot("write", to))?;
         let there = self.at.tree.look_in(dir, name).ok();
@@ -134,9 +134,16 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Creates a folder before anything is sent into it, and finds the work in it.
-    fn folder(&self, local: &Path, about: &Metadata, to: &TreePath, give: Give<'_, Job>) -> Result<(), Failure> {
-        let (dir, mut there) = self.make_folder(about, to).map_err(cannot("make the folder", to))?;
+    /// Creates a folder before anything is sent into it, and finds the work in it. `above` is its parent, unless the user
+    /// has typed its path.
+    fn folder(
+        &self,
+        local: &Path,
+        about: &Metadata,
+        (above, to): (Option<Ino>, &TreePath),
+        give: Give<'_, Job>,
+    ) -> Result<(), Failure> {
+        let (dir, mut there) = self.make_folder(about, above, to).map_err(cannot("make the folder", to))?;
         super::each(fs::read_dir(local).map_err(reading(local))?, |entry| {
             let entry = entry.map_err(reading(local))?;
             let (name, local) = (name_of(&entry.path())?, entry.path());
@@ -147,7 +154,7 @@ impl Sender<'_> {
             let about = entry.metadata().map_err(reading(&local))?;
             let path = to.join(&name);
             if about.is_dir() {
-                return self.folder(&local, &about, &path, give);
+                return self.folder(&local, &about, (Some(dir), &path), give);
             }
             self.progress.expect(about.len());
             give(Job { local, about, dir, path, there: there.remove(&name) });
@@ -155,18 +162,29 @@ impl Sender<'_> {
         })
     }
 
-    /// Returns the folder, and the objects that are already in it.
-    fn make_folder(&self, about: &Metadata, to: &TreePath) -> Result<(Ino, HashMap<Name, Attr>), Why> {
+    /// Returns the folder, and the objects that are already in it. Only a typed path may lead through a link: another
+    /// user could have put one in the way.
+    fn make_folder(
+        &self,
+        about: &Metadata,
+        above: Option<Ino>,
+        to: &TreePath,
+    ) -> Result<(Ino, HashMap<Name, Attr>), Why> {
         let tree = &self.at.tree;
+        let below = above.zip(to.split().map(|(_, name)| name));
         if !to.parts().is_empty() {
-            let (above, name) = tree.place(to)?;
+            let (above, name) = below.map_or_else(|| tree.place(to), Ok)?;
             match tree.make_dir(above, name, mode(about) | 0o700) {
                 Ok(made) => return Ok((made.ino, HashMap::new())),
                 Err(Errno::EEXIST) => {}
                 Err(errno) => return Err(errno.into()),
             }
         }
-        let dir = tree.look(to)?.ino;
+        let dir = match below {
+            Some((above, name)) => tree.look_in(above, name)?,
+            None => tree.look(to)?,
+        };
+        let dir = (dir.kind == Kind::Directory).then_some(dir.ino).ok_or(Errno::ENOTDIR)?;
         let now = jiff::Timestamp::now().as_second();
         let is_forgotten =
             |name: &Name, attr: &Attr| is_part(name.as_bytes()) && attr.mtime.secs + FORGOTTEN_AFTER_SECS < now;

@@ -1,7 +1,9 @@
 //! Other users of a machine that has a node.
 
 use super::site::{SOON, Site};
-use baton_tests::harness::{Cluster, Place, Process, catch, copy_program, folder, is_root, need_fuse, sh, skip};
+use baton_tests::harness::{
+    Cluster, Place, Process, catch, copy_program, eventually, folder, is_root, need_fuse, sh, skip,
+};
 use rustix::process::Signal;
 use std::fs;
 use std::path::PathBuf;
@@ -58,12 +60,15 @@ fn a_transfer_does_not_go_on_in_a_part_of_another_user() {
     for (line, folder) in
         [("baton put film /film", mount.dir()), ("baton get /film down", &site.shell.here.join("down"))]
     {
-        let mut first = site.shell.begin(line);
         let is_part = |path: &PathBuf| path.extension().is_some_and(|end| end == "part");
-        let part = catch("the part is there", SOON, || {
-            fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).find(is_part)
+        let part = || fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).find(is_part);
+        let part = eventually("a transfer breaks off", SOON, || {
+            sh(folder, "rm -f film");
+            let mut first = site.shell.begin(line);
+            catch("the transfer has begun", SOON, || (part().is_some() || !first.is_running()).then_some(()));
+            first.kill();
+            part()
         });
-        first.kill();
         sh(folder, &format!("rm {0}; truncate -s 100000000 {0}; chown 1000 {0}", part.display()));
         site.shell.sh(line);
         site.shell.sh(&format!("cmp film {}/film; cmp -n 100000000 /dev/zero {}", folder.display(), part.display()));
@@ -94,4 +99,19 @@ fn a_local_user_is_who_the_kernel_says() {
     site.shell.fails(&format!("{liar} cat /closed"), 1, "permission denied");
     site.shell.fails(&format!("{liar} invite me"), 7, "only an operator");
     site.logged("user 1000", "Access/Change");
+}
+
+#[test]
+fn a_link_in_the_place_of_a_folder_leads_no_transfer_elsewhere() {
+    let site = Site::start(1);
+    let mount = site.cluster.mount();
+    site.shell.sh("mkdir outside");
+    sh(mount.dir(), &format!("mkdir private shared; ln -s {}/outside shared/d", site.shell.here.display()));
+    site.shell.sh("baton get /shared .");
+    sh(mount.dir(), "rm shared/d; mkdir shared/d; touch shared/d/job");
+    site.shell.fails("baton get /shared .", 1, "is a symbolic link");
+
+    sh(mount.dir(), "rm -r shared/d; ln -s ../private shared/d");
+    site.shell.fails("rm shared/d; mkdir shared/d; touch shared/d/job; baton put shared /", 1, "not a folder");
+    assert_eq!(site.shell.sh("ls outside; baton ls /private"), "");
 }
