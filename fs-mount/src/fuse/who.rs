@@ -67,7 +67,9 @@ pub fn is_signalled(pid: u32) -> bool {
     }
     // The main thread takes a signal that stops the process, and the kernel then asks all others to stop too.
     let stops = status_field(main, "State:").is_some_and(|state| state.starts_with('T'));
-    stops || signalled_in(&status, || blocked_by_the_others(pid).unwrap_or(0))
+    // Another thread blocks a signal while it handles it, so the signal has to be still pending afterwards.
+    let its_own = || Some(blocked_by_the_others(pid)? & signals(&status_of(pid)?, "ShdPnd:"));
+    stops || signalled_in(&status, || its_own().unwrap_or(0))
 }
 
 /// Whether a signal is pending for the thread with this status. Signals to the whole process count if they are among
