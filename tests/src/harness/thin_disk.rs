@@ -29,6 +29,11 @@ impl ThinDisk {
         outcome
     }
 
+    /// Cuts the device short, so that every read of a block fails.
+    pub fn lose_blocks(&self) {
+        sh(self.pool.path(), &format!("truncate -s 4K image; losetup -c $(findmnt -no SOURCE {})", self.at.display()));
+    }
+
     /// Returns the file with the blocks that the device has: all that a power cut would leave.
     pub fn image(&self) -> PathBuf {
         self.pool.path().join("image")

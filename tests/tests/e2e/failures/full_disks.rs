@@ -276,8 +276,9 @@ fn slices_beside_a_range_that_cannot_be_read_are_served_after_a_restart() {
 fn a_slice_that_the_disk_cannot_read_counts_as_damaged() {
     let Some(disk) = ThinDisk::new() else { return };
     let (store, id) = (SliceStore::open(disk.path()).unwrap().0, SliceId { session: SessionId(1), number: 1 });
-    store.put(id, &Summed::new("bytes".into())).unwrap();
-    sh(&folder("shell"), &format!("mount -o remount,abort {}", disk.path().display()));
+    store.put(id, &Summed::new(random(1, 1 << 20).into())).unwrap();
+    store.uncache(id);
+    disk.lose_blocks();
     assert!(matches!(store.get(id, 0, 5), Err(SliceError::Damaged { .. })));
     assert!(!store.is_good(id));
 }
