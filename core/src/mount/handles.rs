@@ -29,6 +29,8 @@ pub(super) struct Handles {
     opened: BTreeMap<Handle, Opened>,
     counts: BTreeMap<Ino, Counts>,
     last: u64,
+    /// The last handle of the sessions that have ended. The leader may be about to free the files of these.
+    last_lost: u64,
     /// Questions of the leader about orphans, each with the last call that began before it came.
     questions: Vec<(u64, Vec<Ino>, CallId)>,
 }
@@ -77,9 +79,11 @@ impl Handles {
         self.counts.contains_key(&ino)
     }
 
-    /// Whether a program of this user has an object open. For root, every program counts.
+    /// Whether a program of this user has opened an object in this session, and not closed it. For root, every program
+    /// counts.
     pub(super) fn is_open_to(&self, uid: u32, ino: Ino) -> bool {
-        self.have(ino) && (uid == 0 || self.opened.values().any(|opened| (opened.ino, opened.uid) == (ino, uid)))
+        let mut sure = self.opened.range(Handle(self.last_lost + 1)..).map(|(_, opened)| opened);
+        self.have(ino) && sure.any(|opened| opened.ino == ino && (uid == 0 || opened.uid == uid))
     }
 
     /// Whether a program has a file open for writing.
@@ -108,7 +112,8 @@ impl Handles {
         self.questions.push((round, inos, last));
     }
 
-    pub(super) fn forget_questions(&mut self) {
+    pub(super) fn end_session(&mut self) {
+        self.last_lost = self.last;
         self.questions.clear();
     }
 
@@ -132,5 +137,21 @@ impl Handles {
     /// Answers a person's question whether programs have this object open.
     pub(super) fn who_uses(&self, question: u64, ino: Ino) -> ToNode {
         ToNode::Uses { question, open: self.have(ino), writes: self.write(ino) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::testing::World;
+
+    /// Seed 429 with `--ahead`.
+    #[test]
+    fn a_handle_of_a_lost_session_does_not_vouch_for_another_open() {
+        let (mut handles, attr) = (Handles::default(), World::new().inode(Ino::ROOT).attr(Ino::ROOT));
+        handles.enter(End::Opened(attr), 5, false, false);
+        assert!(handles.is_open_to(5, Ino::ROOT));
+        handles.end_session();
+        assert!(!handles.is_open_to(5, Ino::ROOT) && handles.have(Ino::ROOT));
     }
 }

@@ -469,7 +469,7 @@ impl MountMachine {
         }
         let now = self.now;
         self.calls.iter_mut().for_each(|running| running.store_anew(now));
-        self.handles.forget_questions();
+        self.handles.end_session();
         // The places of calls in the queues for locks ended with the session.
         for id in self.calls.those(Running::waits_for_grant) {
             self.session.withdraw_question(id);
