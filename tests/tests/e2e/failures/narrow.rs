@@ -46,9 +46,10 @@ fn many_short_files_go_over_a_slow_link_without_the_loss_of_the_session() {
     let cluster = Cluster::start();
     let way = Narrow::to(cluster.address(cluster.leader()), BYTES_A_SECOND);
     let writer = Mount::start_with(&way.address(), &["-o", "stay"]);
-    held_file(&cluster, &writer, "first", OFlags::empty());
-    let began = Instant::now();
-    let folder = writer.folder("files");
+    let mut first = held_file(&cluster, &writer, "first", OFlags::empty());
+    let (folder, began) = (writer.folder("files"), Instant::now());
+    // The files gather behind this slice, and are ready all at once.
+    first.write_all(&[0; 300_000]).unwrap();
     (0..100).for_each(|number| std::fs::write(folder.join(number.to_string()), random(number, 30_000)).unwrap());
     writer.sync();
     assert!(began.elapsed() < Duration::from_secs(60), "the files were sent again: {:?}", began.elapsed());

@@ -1,6 +1,6 @@
 //! A mount answers by itself about the files that it holds, and gets them back soon after another mount's look.
 
-use super::ahead::mount;
+use super::ahead::{is_delegated, mount};
 use baton_tests::harness::{Cluster, Dice, Mount, eventually, eventually_ok, go_first, random, sh};
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 const WRITES: u64 = 300;
 
-/// Runs `work` on two mounts and a new file name. The first mount has to need far fewer commits than [`WRITES`].
+/// Runs `work` on two mounts and a new name in a delegated folder. The first mount has to need far fewer commits than [`WRITES`].
 fn takes_few_commits(work: impl Fn(&Mount, &Mount, &str)) {
     go_first();
     let cluster = Cluster::start();
@@ -18,7 +18,10 @@ fn takes_few_commits(work: impl Fn(&Mount, &Mount, &str)) {
     // On a busy machine a lease may run out, and then each change waits.
     eventually_ok(Duration::from_secs(60), || {
         let folder = folders.next().unwrap();
-        a.folder(&folder);
+        sh(&a.folder(&folder), "mkdir first; rmdir first");
+        if !is_delegated(&cluster, &a, &folder) {
+            return Err("the folder is not delegated".to_owned());
+        }
         let before = a.received("replies");
         work(&a, &b, &format!("{folder}/file"));
         let commits = a.received("replies") - before;
@@ -66,8 +69,11 @@ fn a_new_file_with_holes_is_written_ahead_after_a_look_at_its_folder() {
 fn a_log_is_written_ahead_again_after_a_listing_has_recalled_it() {
     takes_few_commits(|a, b, name| {
         let file = File::create_new(a.path(name)).unwrap();
-        list_folder_of(b, name);
-        (0..WRITES).for_each(|number| file.write_all_at(b"x", number).unwrap());
+        // The first listing recalls the folder, and the second one the file alone.
+        for lines in [10, WRITES] {
+            list_folder_of(b, name);
+            (0..lines).for_each(|number| file.write_all_at(b"x", number).unwrap());
+        }
     });
 }
 
