@@ -120,7 +120,8 @@ mod tests {
             (applied, waiting) in (0..4usize, 1..4usize),
             (offset, len) in (0..45u64, 1..30u32),
         ) {
-            let writes = Vec::from_iter(writes.into_iter().zip(1..).map(|((at, len), byte)| (at, Bytes::from(vec![byte; len]))));
+            let with_bytes = |((at, len), byte)| (at, Bytes::from(vec![byte; len]));
+            let writes = Vec::from_iter(writes.into_iter().zip(1..).map(with_bytes));
             let mut world = World::new();
             let read = ReadLayout { ino: world.file("file"), offset, len };
             let mut states = vec![(world.inode(read.ino), layout_in(&world, &read))];

@@ -158,7 +158,7 @@ impl Fetcher<'_> {
         let found = each(at_list(self.at, attr, path)?, |(name, attr)| {
             let (path, local) = (path.join(&name), local.join(local_name(&name)));
             if attr.kind == Kind::Directory {
-                // An earlier run may have fetched this link, and whoever made it could lead this one anywhere.
+                // An earlier run may have fetched this link, and another user may have chosen its target.
                 if local.is_symlink() {
                     let why =
                         format!("{} is a symbolic link, and {path} is a folder. Remove the link", local.display());

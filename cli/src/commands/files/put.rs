@@ -134,8 +134,8 @@ impl Sender<'_> {
         Ok(())
     }
 
-    /// Creates a folder before anything is sent into it, and finds the work in it. `above` is its parent, unless the user
-    /// has typed its path.
+    /// Creates a folder before anything is sent into it, and finds the work in it. `above` is its parent, unless the
+    /// user has typed its path.
     fn folder(
         &self,
         local: &Path,

@@ -1,7 +1,7 @@
 //! Reaches a name below the local folder without following a symbolic link.
 //!
-//! Other users can make links in the folder, here or through the tree. A path with such a link in it would lead anywhere.
-//! So each folder on the way is opened by itself, and the name is used through the last one's descriptor.
+//! Other users can make links in the folder, here or through the tree. A path with such a link in it would lead
+//! anywhere. So each folder on the way is opened by itself, and the name is used through the last one's descriptor.
 
 use rustix::fs::{Mode, OFlags, open, openat};
 use std::ffi::OsStr;

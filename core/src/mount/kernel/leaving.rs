@@ -8,7 +8,7 @@ use crate::types::Object;
 /// The delay before a notice about an object that the kernel did not know is repeated.
 const AGAIN_US: u64 = 5_000;
 /// The most later reads that one leaving copy covers. Each causes another notice, which the next read may hold up.
-pub(super) const LATER_READS_MAX: u32 = 16;
+const LATER_READS_MAX: u32 = 16;
 
 pub(super) struct Leaving {
     /// The beginning of the copy, if the mount had one. A recall may come late, when the node no longer waits for it.

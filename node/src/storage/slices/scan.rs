@@ -4,9 +4,9 @@
 //! segment, a crash may have torn records that were never acknowledged. So the data is checked there, too, and torn
 //! records are removed.
 //!
-//! The disk may refuse to read a range: it has a bad sector, or a sync has failed there. The store does without the slices
-//! in that range. Their segment is neither cut, continued nor removed, because a later start may be able to read them.
-//! If they are torn, that start does not see it, but their first read or scrub does.
+//! The disk may refuse to read a range: it has a bad sector, or a sync has failed there. The store does without the
+//! slices in that range. Their segment is neither cut, continued nor removed, because a later start may be able to read
+//! them. If they are torn, that start does not see it, but their first read or scrub does.
 
 use super::error::SliceError;
 use super::files::{Files, if_readable, punch, read_up_to};

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 const WRITES: u64 = 300;
 
-/// Runs `work` on two mounts and a new name in a delegated folder. The first mount has to need far fewer commits than [`WRITES`].
+/// Runs `work` on two mounts and a new name in a delegated folder. The first mount has to need far fewer commits than
+/// [`WRITES`].
 fn takes_few_commits(work: impl Fn(&Mount, &Mount, &str)) {
     go_first();
     let cluster = Cluster::start();
