@@ -332,4 +332,8 @@ fn a_window_full_of_data_is_cut_into_messages_that_fit() {
         assert!(bytes > COMMANDS_MESSAGE_BYTES / 2 || list == lists.last().unwrap(), "messages are filled: {bytes}");
     }
     assert_eq!(lists.concat(), commands);
+
+    write.cred.groups = Some(vec![u32::MAX; GROUPS_MAX]);
+    assert_eq!(in_messages(vec![write.clone(); 2]), [[write.clone()], [write.clone()]], "the longest travel alone");
+    assert!(v1::ToNode::from(ToNode::Commands(vec![write])).encoded_len() <= MESSAGE_MAX);
 }
