@@ -103,6 +103,7 @@ pub const SESSION_WINDOW_BYTES: usize = 4 * 1024 * 1024;
 /// The most bytes of commands in one message of a mount. Only a whole message is a sign of life, and a link of 1 Mbit/s
 /// carries this one in 2 s.
 pub const COMMANDS_MESSAGE_BYTES: usize = 256 * 1024;
+
 /// The most commands in one Raft entry, and their bytes together.
 pub const BATCH_COMMANDS_MAX: usize = 1024;
 pub const BATCH_BYTES_MAX: usize = 1024 * 1024;

@@ -193,13 +193,13 @@ fn disks_filled_to_the_brim_stop_no_program_while_a_majority_has_room_and_readin
     eventually("a deep check finds nothing", Duration::from_secs(60), || cluster.deep_check(&[]).ok());
 }
 
-/// Without room the log takes nothing and loses nothing, and it goes on when there is some.
 /// Returns a write of one entry with 1 MiB of data.
 fn write(index: u64) -> LogWrite {
     let data = random(index, 1 << 20).into();
     LogWrite { entries: vec![Entry { index, term: 1, data, ..Entry::default() }], ..LogWrite::default() }
 }
 
+/// Without room the log takes nothing and loses nothing, and it goes on when there is some.
 #[test]
 fn a_log_without_room_is_the_log_it_was() {
     if ran_alone() {
