@@ -160,6 +160,11 @@ impl Cluster {
         &self.node(id).data
     }
 
+    /// Returns the output of all running nodes so far.
+    pub(super) fn said(&self) -> String {
+        self.nodes.iter().filter_map(|node| node.process.as_ref()).map(Process::said).collect()
+    }
+
     pub fn process(&mut self, id: u64) -> &mut Process {
         self.node_mut(id).process.as_mut().expect("a node that runs")
     }

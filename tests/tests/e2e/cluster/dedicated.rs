@@ -1,7 +1,7 @@
 //! Dedicated servers for files and for both kinds of computation: requirement D6.
 
 use baton_proto::v1::StatusReply;
-use baton_tests::harness::{Cluster, Place, eventually, eventually_ok, folder};
+use baton_tests::harness::{Cluster, Place, eventually, eventually_ok, folder, without_late_replicas};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -111,7 +111,8 @@ fn d6_a_node_that_serves_files_no_longer_gives_them_to_the_others() {
     let place = place(&cluster, "d6-moves");
     let put = |cluster: &Cluster, name: &str| {
         let at = cluster.address(2);
-        place.sh(&format!("head -c 9000000 /dev/urandom > {name}; BATON_CLUSTER={at} baton put {name} $T"));
+        let lines = format!("head -c 9000000 /dev/urandom > {name}; BATON_CLUSTER={at} baton put {name} $T");
+        without_late_replicas(cluster, || place.sh(&lines));
     };
     put(&cluster, "film");
     assert!(nodes_with(&place, "$T/film").contains(&2), "the node that takes a file in keeps it");

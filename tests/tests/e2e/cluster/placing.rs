@@ -1,6 +1,7 @@
 //! Placement rules on real nodes: of four, three have a replica of each slice.
 
-use baton_tests::harness::{Cluster, baton, eventually, eventually_ok, folder, sh};
+use baton_tests::harness::{Cluster, baton, eventually, eventually_ok, folder, sh, without_late_replicas};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,8 +9,6 @@ use std::time::Duration;
 /// The replicas for which a write waits. If a disk is slow, the third is made a moment later.
 const ENOUGH: usize = 2;
 const SIZE: usize = 2_000_000;
-/// New data is in its place when it is written, except for a replica that was late.
-const AT_ONCE: Duration = Duration::from_secs(2);
 /// The time for two walks over all slices, and for the replicas that they make.
 const FOLLOWS_WITHIN: Duration = Duration::from_secs(60);
 
@@ -73,16 +72,17 @@ fn e2_files_lie_where_the_most_specific_rule_says() {
 
     // New files are in their place at once. The old mount may need a moment to hear that there are rules at all.
     let later = cluster.mount_by(&[cluster.leader()]);
-    for name in ["new.mp3", "new.txt", "archive/new.txt", "archive/new.mp3"] {
-        std::fs::write(later.path(name), vec![7; SIZE]).unwrap();
-    }
     for (path, nodes, rule) in [
         ("/new.mp3", &[3, 4][..], Some("*.mp3")),
         ("/new.txt", &[], None),
         ("/archive/new.txt", &[1, 2], Some("/archive")),
         ("/archive/new.mp3", &[1, 2], Some("/archive")),
     ] {
-        eventually_ok(AT_ONCE, || is_on(&cluster, path, nodes));
+        let at_once = without_late_replicas(&cluster, || {
+            std::fs::write(later.path(&path[1..]), vec![7; SIZE]).unwrap();
+            is_on(&cluster, path, nodes)
+        });
+        assert_eq!(at_once, Ok(()));
         assert_eq!(lies(&cluster, path).1.as_deref(), rule, "{path}");
     }
     // Old files follow, and so do files that get another name.
@@ -91,9 +91,12 @@ fn e2_files_lie_where_the_most_specific_rule_says() {
         eventually_ok(FOLLOWS_WITHIN, || is_on(&cluster, path, &nodes));
     }
     // Files under different rules share no slices, and cp does not notice.
-    sh(mount.dir(), "cp new.txt copy.mp3; cmp new.txt copy.mp3; cp new.mp3 twin.mp3; cmp new.mp3 twin.mp3");
-    for path in ["/copy.mp3", "/twin.mp3"] {
-        eventually_ok(AT_ONCE, || is_on(&cluster, path, &[3, 4]));
+    for (from, to) in [("new.txt", "copy.mp3"), ("new.mp3", "twin.mp3")] {
+        let at_once = without_late_replicas(&cluster, || {
+            sh(mount.dir(), &format!("cp {from} {to}; cmp {from} {to}"));
+            is_on(&cluster, &format!("/{to}"), &[3, 4])
+        });
+        assert_eq!(at_once, Ok(()));
     }
 
     let rules = || run(&cluster, &["place", "ls", "--json"]).1;
@@ -109,6 +112,21 @@ fn e2_files_lie_where_the_most_specific_rule_says() {
     assert_eq!(lies(&cluster, "/new.mp3").1, None);
     wait_for_all_replicas(&cluster);
     cluster.assert_sound();
+}
+
+#[test]
+fn a_node_that_is_late_for_a_write_gets_its_replicas_afterwards() {
+    let mut cluster = cluster();
+    let leader = cluster.leader();
+    let late = cluster.ids().into_iter().rfind(|id| *id != leader).unwrap();
+    place(&cluster, &["/", "--on", &late.to_string()]);
+    let mount = cluster.mount_by(&[leader]);
+    cluster.process(late).signal(Signal::STOP);
+    std::fs::write(mount.path("file"), vec![7; SIZE]).unwrap();
+    mount.sync();
+    cluster.process(late).signal(Signal::CONT);
+    assert!(cluster.process(leader).said().contains(&format!("node {late} answers slowly")));
+    eventually_ok(FOLLOWS_WITHIN, || is_on(&cluster, "/file", &[late]));
 }
 
 #[test]

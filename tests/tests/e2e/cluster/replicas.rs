@@ -1,6 +1,6 @@
 //! Primaries, replicas and clients whose server is lost: requirements B6 to B8, C2 and C4.
 
-use baton_tests::harness::{Cluster, Mount, Place, SmallDisk, eventually_ok, folder};
+use baton_tests::harness::{Cluster, Mount, Place, SmallDisk, eventually_ok, folder, without_late_replicas};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;
@@ -11,7 +11,8 @@ const SOON: Duration = Duration::from_secs(60);
 /// Sends a file of one slice through a node. Returns its three holders, the primary first.
 fn put_film(cluster: &Cluster, through: u64) -> (Place, Vec<u64>) {
     let place = Place::new(cluster, "film");
-    place.sh(&format!("head -c 500000 /dev/urandom > film; baton put film $T --cluster {}", cluster.address(through)));
+    let lines = format!("head -c 500000 /dev/urandom > film; baton put film $T --cluster {}", cluster.address(through));
+    without_late_replicas(cluster, || place.sh(&lines));
     let holders = holders(&place);
     (place, holders)
 }
