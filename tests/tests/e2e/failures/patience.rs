@@ -13,7 +13,10 @@ fn without_nodes_a_soft_mount_gives_up_and_a_hard_one_waits() {
     let mut cluster = Cluster::start();
     let mut soft = Mount::start_with(&cluster.addresses(), &["-o", "soft,timeout=1"]);
     let mut hard = Mount::start_with(&cluster.addresses(), &["-o", "timeout=60"]);
-    fs::write(soft.path("f"), "x").unwrap();
+    // This mount also gives up if a disk stalls for a second.
+    eventually("a write succeeds while the nodes answer", Duration::from_secs(20), || {
+        fs::write(soft.path("f"), "x").inspect_err(|error| assert_eq!(error.kind(), ErrorKind::TimedOut)).ok()
+    });
     for id in cluster.ids() {
         cluster.process(id).signal(Signal::STOP);
     }
