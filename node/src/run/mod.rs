@@ -94,6 +94,10 @@ impl Runner {
             if let Err(stopped) = self.step(inputs) {
                 break Err(stopped);
             }
+            // The node's connections are tasks of this thread, and the loop above never waits while work is left.
+            if self.machine.is_behind() {
+                tokio::task::yield_now().await;
+            }
         };
         self.disk.stop();
         outcome

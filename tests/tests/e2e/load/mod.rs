@@ -1,5 +1,6 @@
 //! Very much at once, or something very large: nobody else waits for it, and nothing grows without a bound.
 
+mod backlog;
 mod bench_smoke;
 mod long_steps;
 mod memory;
