@@ -69,7 +69,7 @@ impl Finder {
         };
         let path = self.paths.in_dir(state, dir, name)?;
         match &path {
-            Some(path) if what == What::Created => self.paths.remember(entry.ino, path),
+            Some(_) if what == What::Created => _ = self.paths.remember(entry.ino, path.clone()),
             // A removed directory was empty, so no paths below it are cached.
             _ => self.paths.forget(entry.ino, Kind::File),
         }

@@ -13,7 +13,8 @@ pub fn path_of<S: Store + ?Sized>(state: &S, ino: Ino) -> Result<Option<Path>, F
 /// A cache of objects' paths. An entry stays until a name on its path changes.
 #[derive(Default)]
 pub(super) struct Paths {
-    known: BTreeMap<Ino, Path>,
+    /// `None` stands for a path that is too long. Finding that out again would take thousands of keys.
+    known: BTreeMap<Ino, Option<Path>>,
     bytes: usize,
     /// The number of keys read from the state.
     pub(super) keys: usize,
@@ -27,11 +28,11 @@ impl Paths {
             if at == Ino::ROOT {
                 break Vec::new();
             }
-            if let Some(known) = self.known.get(&at) {
-                if names.is_empty() {
-                    return Ok(Some(known.clone()));
-                }
-                break known.to_vec();
+            match self.known.get(&at) {
+                Some(known) if names.is_empty() => return Ok(known.clone()),
+                Some(Some(known)) => break known.to_vec(),
+                Some(None) => return Ok(self.remember(ino, None)),
+                None => {}
             }
             self.keys += 2;
             let Some(Value::Inode(inode)) = state.get(&Key::Inode(at))? else { return Ok(None) };
@@ -39,7 +40,7 @@ impl Paths {
             let Some(Value::Listing(name)) = state.get(&place)? else { return Ok(None) };
             names.push(name);
             if names.len() > DEPTH_MAX {
-                return Ok(None);
+                return Ok(self.remember(ino, None));
             }
             at = inode.parent;
         };
@@ -50,7 +51,7 @@ impl Paths {
         if path.is_empty() {
             path.push(b'/');
         }
-        Ok(self.remembered(ino, path))
+        Ok(self.remember(ino, (path.len() <= PATH_MAX).then(|| path.into())))
     }
 
     /// Returns the path of a name in a directory.
@@ -66,24 +67,17 @@ impl Paths {
         Ok((path.len() <= PATH_MAX).then(|| path.into()))
     }
 
-    fn remembered(&mut self, ino: Ino, path: Vec<u8>) -> Option<Path> {
-        if path.len() > PATH_MAX {
-            return None;
-        }
-        let path: Path = path.into();
-        self.remember(ino, &path);
-        Some(path)
-    }
-
-    /// Remembers the path of the object's newest name.
-    pub(super) fn remember(&mut self, ino: Ino, path: &Path) {
+    /// Remembers the path of the object's newest name, or that it is too long. Returns the same.
+    pub(super) fn remember(&mut self, ino: Ino, path: Option<Path>) -> Option<Path> {
         const BESIDE: usize = 64;
-        self.bytes += path.len() + BESIDE;
+        let bytes = path.as_ref().map_or(0, |path| path.len()) + BESIDE;
+        self.bytes += bytes;
         if self.bytes > PATHS_BYTES_MAX {
             self.known.clear();
-            self.bytes = path.len() + BESIDE;
+            self.bytes = bytes;
         }
         self.known.insert(ino, path.clone());
+        path
     }
 
     /// Forgets an object's path because its names changed. After a change of a directory, all paths are forgotten.

@@ -135,6 +135,19 @@ fn a_path_that_is_too_long_is_not_reported() {
     assert_eq!(watched.told(create(dir, "f")), ["Created ?"]);
 }
 
+#[test]
+fn changes_below_a_path_that_is_too_long_read_few_keys_and_have_paths_again_when_it_is_short() {
+    let mut watched = Watched::new();
+    let mut dirs = vec![R];
+    for depth in 0..3_000 {
+        watched.told(Mkdir { dir: dirs[depth], name: name("d"), mode: 0o755 });
+        dirs.push(watched.find(dirs[depth], "d"));
+    }
+    assert!(watched.finder.keys() <= 2 * dirs.len());
+    watched.told(rename((dirs[2_998], "d"), (R, "up"), RenameHow::Replace));
+    assert_eq!(watched.told(create(dirs[3_000], "f")), ["Created /up/d/f"]);
+}
+
 /// All names in a tree, with their objects.
 fn tree(store: &Memory) -> BTreeMap<String, Ino> {
     let mut found = BTreeMap::new();
