@@ -120,7 +120,7 @@ impl Op {
     }
 
     /// Whether the operation makes the file system larger. Such operations are refused first when a disk is full;
-    /// renaming, deleting and changing attributes stay possible.
+    /// renaming, deleting, punching holes and changing attributes stay possible.
     pub fn grows(&self) -> bool {
         matches!(
             self.plain(),
@@ -131,7 +131,7 @@ impl Op {
                 | Op::Symlink(_)
                 | Op::Link(_)
                 | Op::Write(_)
-                | Op::Fallocate(_)
+                | Op::Fallocate(Fallocate { how: FallocateHow::Allocate | FallocateHow::ZeroRange, .. })
                 | Op::CopyRange(_)
                 | Op::SetXattr(_)
         )

@@ -38,6 +38,7 @@ fn a_full_disk_is_enospc_until_something_is_deleted_and_reading_goes_on() {
         assert!(std::fs::read(path).unwrap() == *bytes, "{}", path.display());
     }
     sh(&dir, "mv 0 zero; chmod 600 zero; ls | wc -l");
+    sh(&dir, "fallocate --punch-hole --length 1M 1; head -c 1M /dev/zero | cmp - 1");
     sh(&dir, "rm -f [1-9]*");
     disk.make_room();
     eventually("the deletion has made room", Duration::from_secs(60), || {
