@@ -1,6 +1,8 @@
 //! The work of one step of the machine, which is bounded: all mounts and nodes wait while a step lasts.
 
 use crate::limits::{LOOKED_AT_ONCE, STEP_KEYS_MAX};
+use crate::types::SessionId;
+use std::collections::BTreeSet;
 
 #[derive(Default)]
 pub(super) struct Load {
@@ -12,6 +14,8 @@ pub(super) struct Load {
     /// step.
     looked: usize,
     looks_on: bool,
+    /// The commands whose stored replies this step has sent again.
+    repeated: BTreeSet<(SessionId, u64)>,
 }
 
 impl Load {
@@ -30,6 +34,12 @@ impl Load {
     /// Counts a command whose objects are looked up.
     pub(super) fn looks(&mut self) {
         self.looked += 1;
+    }
+
+    /// Whether this step may send a command's stored reply again. It does so once, because a short command may have a
+    /// long reply, and one message may repeat the command a thousand times.
+    pub(super) fn may_repeat(&mut self, session: SessionId, number: u64) -> bool {
+        self.repeated.insert((session, number))
     }
 
     /// Whether commands are left whose objects the next step has to look up.

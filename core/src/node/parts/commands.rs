@@ -88,7 +88,9 @@ impl Parts {
             Taken::Again if admitted && self.gate.is_admitted_elsewhere(&command, here) => {}
             // The command is in the log already, and its reply will come; or it was applied, and its reply is here.
             Taken::Again => {
-                if let Order::Again(reply) = session.order(number) {
+                if let Order::Again(reply) = session.order(number)
+                    && out.load.may_repeat(id, number)
+                {
                     self.reply(id, number, reply.clone(), here, out);
                 }
             }

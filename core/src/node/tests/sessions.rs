@@ -82,3 +82,17 @@ fn a_connection_that_greets_anew_has_nothing_to_do_with_the_session_before() {
     cluster.pass(100_000);
     assert_eq!(cluster.replies(), BTreeSet::from([1]));
 }
+
+#[test]
+fn a_command_that_comes_a_thousand_times_at_once_gets_one_reply() {
+    let mut cluster = Cluster::formed();
+    let leader = cluster.leader();
+    let command = Cluster::mkdir(cluster.greet(leader), 1);
+    for times in [1, 1_000, 1] {
+        cluster.mounts.clear();
+        cluster.mount_says(leader, ToNode::Commands(vec![command.clone(); times]));
+        cluster.pass(200_000);
+        let count = |(_, _, m): &(NodeId, Conn, ToMount)| if let ToMount::Replies(all) = m { all.len() } else { 0 };
+        assert_eq!(cluster.mounts.iter().map(count).sum::<usize>(), 1, "sent {times} times");
+    }
+}
