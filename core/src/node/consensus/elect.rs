@@ -125,7 +125,7 @@ impl Consensus {
     /// Whether appends are refused for now, because the log is large and a checkpoint would make it smaller. The leader
     /// sends them again.
     fn is_full(&self, applied: u64) -> bool {
-        self.log().bytes() > LOG_BYTES_TAKEN_MAX && self.log().start_index() < applied
+        self.log().bytes() > LOG_BYTES_TAKEN_MAX && self.log().compacted() < applied
     }
 
     pub(in crate::node) fn is_unreachable(&mut self, peer: NodeId) {

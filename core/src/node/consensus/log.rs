@@ -54,7 +54,7 @@ impl Log {
     }
 
     /// Returns the index of the last compacted entry.
-    pub(in crate::node) fn start_index(&self) -> u64 {
+    pub(in crate::node) fn compacted(&self) -> u64 {
         self.compacted
     }
 
