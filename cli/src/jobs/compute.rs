@@ -5,7 +5,8 @@ use super::beat::Beat;
 use super::task::{File, Function, Source, Task, What};
 use super::trouble::{Trouble, cannot};
 use baton_compute::{Count, Scratch, Sha256, Sort, Sum, checked_name};
-use baton_core::limits::DISK_RESERVE;
+use baton_core::limits::{DISK_RESERVE, PATH_MAX};
+use baton_core::meta::DirEntry;
 use baton_core::types::{Attr, Errno, Ino, Kind};
 use baton_fs_mount::tree::{Tree, Why};
 use std::io::{self, Write};
@@ -34,7 +35,7 @@ pub(super) fn compute(
         }
         What::Sha256(files) => files.iter().try_for_each(|file| {
             let found = tree.look(&file.path).map_err(cannot("read", &file.path))?;
-            each_file(tree, &found, &file.shown, &mut |ino, name| {
+            each_file(tree, found, &file.shown, &mut |ino, name| {
                 checksum(tree, ino, name, beat, out).map_err(cannot("read", String::from_utf8_lossy(name)))
             })
         }),
@@ -93,22 +94,56 @@ type EachFile<'w> = &'w mut dyn FnMut(Ino, &[u8]) -> Result<(), Trouble>;
 
 /// Calls `work` for a file, or for each file in a folder and below it. Links in a folder are not followed, and anything
 /// else than a file is left out.
-fn each_file(tree: &Tree, found: &Attr, name: &[u8], work: EachFile<'_>) -> Result<(), Trouble> {
-    match found.kind {
-        Kind::File => return work(found.ino, name),
-        Kind::Directory => {}
-        Kind::Symlink | Kind::Fifo | Kind::Socket | Kind::CharDevice | Kind::BlockDevice => return Ok(()),
-    }
-    let entries = match tree.list(found.ino) {
-        // The folder was removed meanwhile.
-        Err(Errno::ENOENT | Errno::ESTALE) => return Ok(()),
-        entries => entries.map_err(cannot("list", String::from_utf8_lossy(name)))?,
-    };
-    let above = name.strip_suffix(b"/").unwrap_or(name);
-    for entry in entries {
-        if let Some(attr) = entry.attr {
-            each_file(tree, &attr, &[above, b"/", entry.name.as_bytes()].concat(), work)?;
+fn each_file(tree: &Tree, top: Attr, top_name: &[u8], work: EachFile<'_>) -> Result<(), Trouble> {
+    // Anybody may make folders deeper than a thread's stack allows, so this is no recursion.
+    let mut folders: Vec<Folder> = Vec::new();
+    let mut next = Some((top, top_name.to_vec()));
+    while let Some((found, name)) = next {
+        match found.kind {
+            Kind::File => work(found.ino, &name)?,
+            Kind::Directory if name.len() > PATH_MAX => {
+                let top = String::from_utf8_lossy(top_name);
+                return Err(Trouble::Fails(format!("a path below {top} is longer than {PATH_MAX} bytes")));
+            }
+            Kind::Directory => folders.push(Folder::list(tree, found.ino, name)?),
+            Kind::Symlink | Kind::Fifo | Kind::Socket | Kind::CharDevice | Kind::BlockDevice => {}
         }
+        next = next_entry(tree, &mut folders)?;
     }
     Ok(())
+}
+
+/// A folder on the way of a walk, with the entries that are left.
+struct Folder {
+    ino: Ino,
+    name: Vec<u8>,
+    entries: std::vec::IntoIter<DirEntry>,
+}
+
+impl Folder {
+    fn list(tree: &Tree, ino: Ino, name: Vec<u8>) -> Result<Folder, Trouble> {
+        let entries = match tree.list(ino) {
+            // The folder was removed meanwhile.
+            Err(Errno::ENOENT | Errno::ESTALE) => Vec::new(),
+            entries => entries.map_err(cannot("list", String::from_utf8_lossy(&name)))?,
+        };
+        Ok(Folder { ino, name, entries: entries.into_iter() })
+    }
+}
+
+/// Returns the next entry of the deepest folder that has one left, with its name in the result.
+fn next_entry(tree: &Tree, folders: &mut Vec<Folder>) -> Result<Option<(Attr, Vec<u8>)>, Trouble> {
+    while let Some(folder) = folders.last_mut() {
+        let Some(entry) = folder.entries.next() else {
+            folders.pop();
+            continue;
+        };
+        let name = [folder.name.strip_suffix(b"/").unwrap_or(&folder.name), b"/", entry.name.as_bytes()].concat();
+        // A listing has the attributes too, but only a lookup checks the permission to search the folder.
+        match tree.look_in(folder.ino, &entry.name) {
+            Err(Errno::ENOENT | Errno::ESTALE) => {}
+            found => return Ok(Some((found.map_err(cannot("read", String::from_utf8_lossy(&name)))?, name))),
+        }
+    }
+    Ok(None)
 }

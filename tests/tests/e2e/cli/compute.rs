@@ -1,7 +1,8 @@
 //! Computation next to the data: requirements D4 to D6, and jobs whose nodes are lost.
 
 use baton_tests::harness::{
-    Cluster, Place, catch, copy_program, eventually, eventually_ok, folder, is_root, number_from_env, secret_of, sized,
+    Cluster, Place, catch, copy_program, eventually, eventually_ok, folder, is_root, number_from_env, secret_of, sh,
+    sized,
 };
 use serde_json::Value;
 use std::sync::OnceLock;
@@ -115,6 +116,7 @@ fn a_job_reads_and_writes_with_its_callers_rights() {
     let program = place.here.join("baton");
     copy_program(&program);
     place.sh("echo open > open; cp open closed; chmod 644 open; chmod 600 closed; baton put open closed $T");
+    place.sh("mkdir unsearchable; cp open unsearchable; chmod 744 unsearchable; baton put unsearchable $T");
     let as_other = |line: &str| {
         let user = "setpriv --reuid 65534 --regid 65534 --clear-groups";
         place.try_sh(&format!("{user} '{}' --secret {} {line}", program.display(), secret_of(65534).display()))
@@ -123,6 +125,7 @@ fn a_job_reads_and_writes_with_its_callers_rights() {
     let number = place.sh("baton compute count $T/closed --background");
     for (line, words) in [
         ("compute count $T/closed", "permission denied"),
+        ("compute sha256 $T/unsearchable", "permission denied"),
         ("compute sort $T/open -o $T/theirs", "permission denied"),
         (&format!("job wait {number}"), "there is no job"),
         // The cluster's own records of jobs are not to be read directly.
