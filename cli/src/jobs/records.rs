@@ -15,6 +15,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// The name of the folder, in the tree's root.
 pub(crate) const FOLDER: &str = ".baton-jobs";
+/// The folder's mode. The sticky bit tells it from other private folders of root, which the owner of the tree's root
+/// could give this name.
+const FOLDER_MODE: u16 = 0o1700;
 /// The most jobs that are remembered at once. Every node looks through them each second.
 const JOBS_MAX: usize = 256;
 /// A job without news for this long is forgotten.
@@ -77,7 +80,7 @@ impl Records {
             found => found.map_err(cannot("open", FOLDER))?,
         };
         // The records say with whose permissions nodes read files, so nobody else may write here.
-        if found.kind != Kind::Directory || found.uid != 0 || found.mode & 0o077 != 0 {
+        if found.kind != Kind::Directory || found.uid != 0 || found.mode & 0o1777 != FOLDER_MODE {
             return Err(Trouble::Fails(format!("/{FOLDER} is not the cluster's own: rename it or remove it")));
         }
         Ok(Some(found.ino))
@@ -87,7 +90,7 @@ impl Records {
         if let Some(folder) = self.folder()? {
             return Ok(folder);
         }
-        match self.tree.make_dir(Ino::ROOT, &known(FOLDER), 0o700) {
+        match self.tree.make_dir(Ino::ROOT, &known(FOLDER), FOLDER_MODE) {
             Ok(made) => Ok(made.ino),
             // Another node was faster.
             Err(Errno::EEXIST) => self.folder()?.ok_or_else(|| busy("begin a job")),

@@ -106,6 +106,27 @@ fn a_job_that_fails_says_why_and_leaves_nothing() {
     assert_eq!(place.sh("baton ls -a $T"), "numbers\n");
 }
 
+/// The walk used to overflow the stack of one node after the other.
+#[test]
+fn a_job_in_a_folder_of_any_depth_ends_no_node() {
+    let mut cluster = Cluster::start();
+    let (mount, place) = (cluster.mount(), place(&cluster, "deep"));
+    sh(&mount.path("deep"), "python3 -c 'import os\nfor _ in range(10_000): os.mkdir(\"d\"); os.chdir(\"d\")'");
+    place.fails("baton compute sha256 $T", 1, "a path below /deep is longer than 4096 bytes");
+    assert!(cluster.ids().into_iter().all(|id| cluster.is_running(id)));
+}
+
+/// The owner of the tree's root may rename a folder without being allowed into it.
+#[test]
+fn a_private_folder_of_root_is_not_taken_for_the_folder_of_jobs() {
+    let cluster = Cluster::start();
+    let place = place(&cluster, "private");
+    place.sh("mkdir -m 700 backups; touch -d 2020-01-01 backups/old; baton put backups $T");
+    place.sh("baton mv $T/backups /.baton-jobs");
+    place.fails("baton compute add 1 2 --background", 1, "is not the cluster's own");
+    assert_eq!(place.sh("baton ls /.baton-jobs"), "old\n");
+}
+
 #[test]
 fn a_job_reads_and_writes_with_its_callers_rights() {
     if !is_root() {
