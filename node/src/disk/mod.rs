@@ -2,6 +2,7 @@
 //! and nothing waits for its writes. Slices have a bounded number of other threads ([`OwnSlices`]), so that a hanging
 //! disk cannot block all threads.
 
+mod compaction;
 mod import;
 mod log_thread;
 mod own_slices;
@@ -14,6 +15,7 @@ use crate::storage::state::snapshot::Part;
 use crate::storage::{Mark, RaftLog, State, StorageError};
 use baton_core::node::{LogWrite, Unneeded};
 use baton_core::view::Changes;
+pub(crate) use compaction::shrink_if_short;
 use log_thread::{LogThread, disk_write};
 pub use own_slices::BULK_THREADS;
 pub(crate) use own_slices::{OWN_PATIENCE, OwnSlices, SULK};

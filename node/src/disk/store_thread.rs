@@ -1,12 +1,12 @@
 //! The thread that writes the state. Nothing waits for these writes.
 
+use super::compaction::{Compaction, ROOM_SHORT};
 use super::import::{NotTaken, Taken, import};
-use super::room::{ROOM_MIN, Room};
+use super::room::Room;
 use super::state_slot::{STATE_CACHE_BYTES, StateSlot};
 use crate::events::{Event, Events};
 use crate::storage::state::snapshot::Part;
 use crate::storage::{Mark, RaftLog, State, StorageError};
-use baton_core::limits::DISK_RESERVE;
 use baton_core::node::{Input, Unneeded};
 use baton_core::view::Changes;
 use std::path::PathBuf;
@@ -18,11 +18,8 @@ use std::time::{Duration, Instant};
 /// writing; fewer leave more log to read at a start.
 const CHECKPOINT_CHANGES: usize = 50_000;
 const CHECKPOINT_AFTER: Duration = Duration::from_secs(5);
-/// Below this much free room, the store thread checks at this interval how much of the state's file is used. If most of
-/// the file is unused and a new copy of it saves at least `WORTH_GETTING` bytes, the file is rewritten.
-const ROOM_SHORT: u64 = 4 * DISK_RESERVE;
+/// The interval at which the store thread checks whether the state's file should be smaller.
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(10);
-const WORTH_GETTING: u64 = 16 << 20;
 
 pub(super) enum StoreJob {
     Apply {
@@ -51,6 +48,7 @@ pub(super) struct StoreThread {
     since: Option<Instant>,
     /// The time at which this thread last checked whether the state's file could be smaller.
     looked: Instant,
+    has_asked_for_restart: bool,
 }
 
 impl StoreThread {
@@ -62,7 +60,18 @@ impl StoreThread {
         events: Events,
     ) -> StoreThread {
         let looked = Instant::now();
-        StoreThread { log, state, state_path, room, events, dirty: 0, soon: false, since: None, looked }
+        StoreThread {
+            log,
+            state,
+            state_path,
+            room,
+            events,
+            dirty: 0,
+            soon: false,
+            since: None,
+            looked,
+            has_asked_for_restart: false,
+        }
     }
 
     pub(super) fn run(mut self, queue: &Receiver<StoreJob>) {
@@ -153,13 +162,13 @@ impl StoreThread {
         applied
     }
 
-    /// Compacts the state's file if the disk is short of room: deletions alone do not make the file smaller.
+    /// Compacts the state's file if the disk is short of room.
     fn make_room_if_short(&mut self) -> Result<(), StorageError> {
         if self.looked.elapsed() < LOOK_FOR_ROOM {
             return Ok(());
         }
         self.looked = Instant::now();
-        let Some(free) = self.room.free().filter(|free| *free < ROOM_SHORT) else { return Ok(()) };
+        let Some(free) = self.room.free() else { return Ok(()) };
         match self.make_room(free) {
             Err(error) if error.is_full() => {
                 tracing::warn!("cannot compact the state to make room: {error}");
@@ -173,13 +182,21 @@ impl StoreThread {
     fn make_room(&mut self, free: u64) -> Result<(), StorageError> {
         let state = self.state.get();
         let (file, used) = state.size()?;
-        let anew = used + used / 2;
-        if file < 2 * anew + WORTH_GETTING || free < anew + 2 * ROOM_MIN {
-            return Ok(());
+        let sizes = format!("{} MiB on the disk for {} MiB", file >> 20, used >> 20);
+        match Compaction::of(file, used, free) {
+            Compaction::ByCopy => {
+                let applied = self.goes_on_with(state.written_anew(STATE_CACHE_BYTES)?);
+                self.tell(Event::Input(Input::Checkpointed(applied.index)));
+                tracing::info!("compacted the state, which took {sizes}");
+            }
+            Compaction::ByRestart if free < ROOM_SHORT && !self.has_asked_for_restart => {
+                self.has_asked_for_restart = true;
+                tracing::warn!(
+                    "the state takes {sizes}, and there is no room for a copy. Restart this node to get the rest back"
+                );
+            }
+            Compaction::ByRestart | Compaction::NotDue => {}
         }
-        let applied = self.goes_on_with(state.written_anew(STATE_CACHE_BYTES)?);
-        self.tell(Event::Input(Input::Checkpointed(applied.index)));
-        tracing::info!("compacted the state, which took {} MiB on the disk for {} MiB", file >> 20, used >> 20);
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use super::error::NodeError;
 use crate::config::NodeConfig;
-use crate::disk::STATE_CACHE_BYTES;
+use crate::disk::{Room, STATE_CACHE_BYTES, shrink_if_short};
 use crate::storage::{DataFolder, LogWrite, RaftLog, Recovered, SliceStore, State, StorageError};
 use baton_core::meta::Memory;
 use baton_core::node::{Fit, Recovered as Found, Unfit, spoken_in_force};
@@ -46,6 +46,7 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
         give_up_vote(&mut folder, config)?;
     }
     let (log, recovered, state) = settle(&mut folder, config, log, recovered, state)?;
+    let state = shrink_if_short(state, &Room::new(config.data.clone()))?;
     // An empty node could help to elect another empty one.
     if folder.take_vote_anyway() && recovered.last_index() > 0 {
         tracing::warn!("this node votes as its operator has asked, although it may lack acknowledged changes");

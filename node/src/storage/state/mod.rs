@@ -9,7 +9,8 @@
 //!
 //! Deletions leave room in the file for new data, but do not make the file smaller. If the disk has little room and
 //! most of the file is unused, the state is copied to a new file, as if it came from another node
-//! ([`State::written_anew`]).
+//! ([`State::written_anew`]). At a start, nobody reads the state yet, so it can shrink without room for a copy
+//! ([`State::shrunk`]).
 //!
 //! Invariants:
 //! * the state is always exactly that of its applied mark;
@@ -84,6 +85,16 @@ impl State {
             sync_folder(folder).map_err(StorageError::io("sync the folder of", path))?;
         }
         Ok(State { db, path: path.to_owned(), view: RwLock::new(Arc::new(view)), imported_over, trouble })
+    }
+
+    /// Moves the pages to the beginning of the file, and cuts the rest off. No view may be in use.
+    pub fn shrunk(self) -> Result<State, StorageError> {
+        const WHAT: &str = "shrink the state";
+        let State { mut db, path, view, imported_over, trouble } = self;
+        drop(view);
+        guard(WHAT, &path, || db.compact().map_err(told))?;
+        let view = guard(WHAT, &path, || View::of(&db, &path, &trouble))?;
+        Ok(State { db, path, view: RwLock::new(Arc::new(view)), imported_over, trouble })
     }
 
     /// Returns the end of the log at the time when this state was taken from another node. Returns `None` if the state

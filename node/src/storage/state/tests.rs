@@ -171,6 +171,25 @@ fn a_state_of_which_most_was_deleted_is_written_anew_in_little_room() {
 }
 
 #[test]
+fn a_state_whose_last_pages_are_in_use_shrinks_in_place() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = open(&dir);
+    let long = |n: u64| Key::Extent(Ino(n), 4096);
+    state.apply(mark(1), (1..2_000).map(|n| (long(n), Some(inline(n))))).unwrap();
+    state.checkpoint().unwrap();
+    state.apply(mark(2), (1..1_700).map(|n| (long(n), None))).unwrap();
+    state.checkpoint().unwrap();
+    let (before, model) = (state.size().unwrap().0, all(&state));
+    let state = state.shrunk().unwrap();
+    assert!(state.size().unwrap().0 < before / 3, "{before} bytes, then {:?}", state.size());
+    assert_eq!((state.applied(), all(&state)), (mark(2), model.clone()));
+    drop(state);
+    let again = open(&dir);
+    assert_eq!((again.applied(), all(&again)), (mark(2), model));
+    again.apply(mark(3), [change(1)]).unwrap();
+}
+
+#[test]
 fn the_end_of_the_log_at_an_import_is_known_after_writing_anew() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     some_state(&from, 0);

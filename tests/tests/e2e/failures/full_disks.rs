@@ -8,6 +8,7 @@ use baton_tests::harness::{
     Cluster, Mount, Place, SmallDisk, ThinDisk, eventually, folder, ran_alone, random, sh, sized, try_sh, with_baton,
 };
 use raft::eraftpb::Entry;
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 #[test]
@@ -109,6 +110,31 @@ fn small_files_that_are_deleted_make_room() {
     for number in 1000..1200 {
         assert!(std::fs::read(mount.path(&format!("small-{number}"))).unwrap() == random(number, 60_000));
     }
+    cluster.assert_sound();
+}
+
+#[test]
+fn a_state_that_has_no_room_for_a_copy_shrinks_at_a_restart() {
+    let Some(disk) = SmallDisk::new(900) else { return };
+    let mut cluster = Cluster::start_in(&[disk.path().join("node")]);
+    let place = Place::new(&cluster, "small");
+    // The later files stay, at the end of the state's file.
+    for (name, count) in [("gone", 1_500), ("kept", 300)] {
+        place.sh(&format!("mkdir {name}; head -c {} /dev/urandom | split -b 60000 - {name}/", count * 60_000));
+        place.sh(&format!("baton put {name} /"));
+    }
+    // A copy of the 18 MB that stay would leave the node too little.
+    disk.fill_up_to(140);
+    place.sh("baton rm -r /gone");
+    eventually("the node asks for a restart", Duration::from_secs(60), || {
+        cluster.process(1).said().contains("Restart this node").then_some(())
+    });
+    let state = cluster.data(1).join("state.redb");
+    let mib = || std::fs::metadata(&state).unwrap().blocks() >> 11;
+    let before = mib();
+    cluster.restart_in_good_order(1);
+    assert!(before > 90 && mib() < 40, "{before} MiB, then {}", mib());
+    place.sh("mkdir again; baton get /kept again; diff -r kept again/kept");
     cluster.assert_sound();
 }
 
