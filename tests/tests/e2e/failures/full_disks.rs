@@ -291,7 +291,7 @@ fn slices_beside_a_range_that_cannot_be_read_are_served_after_a_restart() {
     // The range is in the newest segment at first, and then in an older one.
     for number in [3, 4] {
         let (store, report) = SliceStore::open(disk.path()).unwrap();
-        assert!(!store.contains(id(2)), "{report:?}");
+        assert!(!store.contains(id(2)) && !report.damaged.is_empty(), "{report:?}");
         store.put(id(number), &data(number)).unwrap();
         for number in [1, 3] {
             assert!(store.get(id(number), 0, 1 << 20).unwrap() == data(number));
