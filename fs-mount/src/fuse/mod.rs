@@ -48,7 +48,7 @@ pub use adapter::Adapter;
 pub use error::MountError;
 pub use kernel::{Forgetting, Kept, Kernel};
 pub use mounted::{Mounted, mount, prepare};
-pub use mountinfo::{MountPoint, MountedFile, mount_points, mounted_file};
+pub use mountinfo::{MountPoint, MountWatch, MountedFile, mount_points, mounted_file};
 pub use options::MountOptions;
 pub use root::Root;
 pub use source::Source;

@@ -1,9 +1,13 @@
 //! The mounts of this computer, as the kernel lists them.
 
 use super::source::Source;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::io::Errno;
+use std::collections::HashSet;
 use std::ffi::OsString;
+use std::fs::File;
 use std::io;
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -49,6 +53,34 @@ pub(super) fn mount_at(path: &Path) -> Option<Mount> {
 
 fn mounted_at(mountinfo: &[u8], path: &Path) -> Option<Mount> {
     mounts(mountinfo).find(|mount| mount.at == path.as_os_str())
+}
+
+/// A watch for mounts and unmounts of any file system.
+pub struct MountWatch {
+    /// The kernel marks this file when the list changes.
+    list: File,
+    known: HashSet<PathBuf>,
+}
+
+impl MountWatch {
+    pub fn new() -> io::Result<MountWatch> {
+        Ok(MountWatch { list: File::open("/proc/self/mountinfo")?, known: all_mount_points()? })
+    }
+
+    /// Returns the paths at which a mount may have come or gone since the last call. After any change, these are all
+    /// mount points, because a disk that was unmounted and mounted again is listed as before. Does not wait.
+    pub fn changed(&mut self) -> io::Result<Vec<PathBuf>> {
+        let mut list = [PollFd::new(self.list.as_fd(), PollFlags::POLLPRI)];
+        if poll(&mut list, PollTimeout::ZERO) == Ok(0) {
+            return Ok(Vec::new());
+        }
+        let before = std::mem::replace(&mut self.known, all_mount_points()?);
+        Ok(before.union(&self.known).cloned().collect())
+    }
+}
+
+fn all_mount_points() -> io::Result<HashSet<PathBuf>> {
+    Ok(mounts(&std::fs::read("/proc/self/mountinfo")?).map(|mount| mount.at.into()).collect())
 }
 
 /// A file on a Baton mount.

@@ -240,7 +240,35 @@ impl<S: Sides> Engine<S> {
         Ok(true)
     }
 
-    /// Carries out the steps that follow from the states. Returns whether none of them is put off.
+    /// Looks at the mount points again, because any earlier look may have been at a folder without its disk. Forgets
+    /// the pairs that another disk covers.
+    fn look_at_disks(&mut self) -> Result<(), Failure> {
+        for path in Vec::from_iter(self.states.last_mount_points().cloned()) {
+            self.look_at(Side::Here, &path, false)?;
+        }
+        for path in self.states.covered_pairs() {
+            self.states.last.remove(&path);
+            if !self.options.is_dry {
+                self.sides.journal().note(&path, None).map_err(not_recorded)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports the disks that are missing. Returns whether there are any.
+    fn report_missing_disks(&mut self) -> bool {
+        let missing = self.states.missing_disks().0;
+        for path in &missing {
+            self.report.trouble(&format!(
+                "{}: the disk that was mounted there is missing, so nothing below it is kept in step. Mount the disk; \
+                 or, if it is gone for good, rename or remove this folder in the tree",
+                String::from_utf8_lossy(path)
+            ));
+        }
+        !missing.is_empty()
+    }
+
+    /// Carries out the steps that follow from the states. Returns whether nothing is left to do.
     pub(super) fn work(&mut self) -> Result<bool, Failure> {
         if !self.settle()? || !self.folders_are_there()? {
             return Ok(false);
@@ -248,6 +276,7 @@ impl<S: Sides> Engine<S> {
         // A step that fails now is left to the next call, however long this one takes.
         let began = self.sides.now();
         for _ in 0..PASSES {
+            self.look_at_disks()?;
             let steps = self.next_steps(began);
             if steps.is_empty() || interrupt::came() {
                 break;
@@ -258,7 +287,7 @@ impl<S: Sides> Engine<S> {
                 return Ok(false);
             }
         }
-        Ok(self.put_off.is_empty() && !self.is_unanswered)
+        Ok(!self.report_missing_disks() && self.put_off.is_empty() && !self.is_unanswered)
     }
 
     fn next_steps(&mut self, now: Instant) -> Vec<Step> {

@@ -4,7 +4,7 @@ use super::here::Here;
 use super::hidden::staged;
 use super::journal::Journal;
 use super::location::{Location, Names, Outcome, Overtaken, errno};
-use super::plan::{Below, Body, Pair, Side, States, Step, Thing};
+use super::plan::{Below, Body, Pair, Side, States, Step, Thing, is_in};
 use super::there::There;
 use crate::commands::files::many;
 use crate::poison::unpoisoned;
@@ -156,8 +156,8 @@ pub(super) trait Sides: Sync {
                 Ok(Brought::Hidden(made)) => made,
                 Err(overtaken) => return Ok(Err(overtaken)),
             },
-            Body::Folder if old.is_none() => return make_folder(location, path, thing.mode),
-            Body::Folder => {
+            Body::Folder | Body::MountPoint if old.is_none() => return make_folder(location, path, thing.mode),
+            Body::Folder | Body::MountPoint => {
                 let to = staged(path);
                 location.make_folder(&to, thing.mode)?;
                 to
@@ -245,10 +245,6 @@ impl States {
         }
         vec![path.clone()]
     }
-}
-
-fn is_in(path: &[u8], folder: &[u8]) -> bool {
-    path == folder || super::plan::is_below(path, folder)
 }
 
 /// Returns the text of an error, with the path that it is about.

@@ -5,6 +5,7 @@ use crate::commands::runtime;
 use crate::credentials;
 use crate::failure::Failure;
 use baton_core::meta::changes::{Change, Event, Path, What};
+use baton_fs_mount::fuse::MountWatch;
 use baton_fs_mount::tree::is_part;
 use baton_fs_mount::{NotWatched, Watch};
 use notify::{RecommendedWatcher, RecursiveMode, Watcher};
@@ -25,14 +26,18 @@ pub(super) enum Heard {
 }
 
 /// The watch of the local folder, which lasts until it is dropped.
-pub(super) struct Hearing(RecommendedWatcher);
+pub(super) struct Hearing {
+    watcher: RecommendedWatcher,
+    /// `notify` does not report that a disk was mounted.
+    pub(super) mounts: MountWatch,
+}
 
 impl Hearing {
     /// Watches a folder and everything below it. `notify` does that for new folders by itself, but it loses those that
     /// move meanwhile, and gives up at the first one that is gone.
     pub(super) fn watch(&mut self, folder: &std::path::Path) -> notify::Result<()> {
         const TRIES: usize = 10;
-        let mut watch = || self.0.watch(folder, RecursiveMode::Recursive);
+        let mut watch = || self.watcher.watch(folder, RecursiveMode::Recursive);
         if (1..TRIES).any(|_| watch().is_ok()) { Ok(()) } else { watch() }
     }
 }
@@ -60,7 +65,8 @@ pub(super) fn hear_here(folder: &std::path::Path, tell: Sender<Heard>) -> Result
     };
     // Through a link, the changes in a folder would be reported under the link's name only.
     let config = notify::Config::default().with_follow_symlinks(false);
-    let mut hearing = Hearing(RecommendedWatcher::new(hear, config).map_err(cannot)?);
+    let mounts = MountWatch::new().map_err(Failure::io("read the list of mounts"))?;
+    let mut hearing = Hearing { watcher: RecommendedWatcher::new(hear, config).map_err(cannot)?, mounts };
     hearing.watch(folder).map_err(cannot)?;
     Ok(hearing)
 }

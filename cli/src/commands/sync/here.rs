@@ -10,7 +10,7 @@ use super::rules::Rules;
 use baton_core::meta::ops::RenameHow;
 use baton_core::types::Errno;
 use baton_fs_mount::tree::{Why, is_part};
-use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with};
+use rustix::fs::{AtFlags, CWD, OFlags, RenameFlags, StatxAttributes, StatxFlags, renameat_with, statx};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, Permissions};
@@ -94,7 +94,7 @@ impl Here {
     /// Returns the current path of something hidden. Hidden names are unique, so it is found even if its folder was
     /// renamed.
     fn find_hidden(&self, at: &[u8]) -> io::Result<Option<Below>> {
-        if gone_is_none(self.place(at).and_then(|place| fs::symlink_metadata(place.path())))?.is_some() {
+        if gone_is_none(self.place(at).and_then(|place| place.metadata()))?.is_some() {
             return Ok(Some(at.to_vec()));
         }
         let name = OsStr::from_bytes(last_of(at));
@@ -113,39 +113,39 @@ impl Here {
     }
 
     fn walk_into(&self, path: &[u8], rules: &Rules, found: &mut BTreeMap<Below, Thing>) -> io::Result<()> {
-        let entries = match self.place(path).and_then(|place| place.list()) {
-            Err(error) if is_gone(&error) => return Ok(()),
-            // The system's error does not name the folder.
-            Err(error) => {
-                let why = format!("{}: {error}", String::from_utf8_lossy(path));
-                return Err(io::Error::new(error.kind(), why));
-            }
-            Ok(entries) => entries,
-        };
-        for entry in entries {
-            let entry = entry?;
-            let below = in_folder(path, entry.file_name().as_bytes());
-            if let Some(about) = gone_is_none(entry.metadata())? {
-                if is_part(&below) {
-                    self.remove_forgotten(&about, &below);
-                    continue;
-                }
-                let Some(thing) = thing(&about, || self.read_link(&below))? else { continue };
-                let is_folder = thing.is_folder();
-                if rules.skip(&below, is_folder) {
-                    continue;
-                }
-                found.insert(below.clone(), thing);
-                if is_folder {
-                    self.walk_into(&below, rules, found)?;
-                }
+        let mut folders = vec![path.to_vec()];
+        while let Some(folder) = folders.pop() {
+            for (below, thing) in self.list(&folder, rules)? {
+                folders.extend(thing.is_folder().then(|| below.clone()));
+                found.insert(below, thing);
             }
         }
         Ok(())
     }
 
-    fn read_link(&self, path: &[u8]) -> io::Result<PathBuf> {
-        fs::read_link(self.place(path)?.path())
+    /// Returns the things in a folder, except for those that the rules leave out.
+    fn list(&self, path: &[u8], rules: &Rules) -> io::Result<Vec<(Below, Thing)>> {
+        let mut found = Vec::new();
+        let (_folder, entries) = match self.place(path).and_then(|place| place.list()) {
+            Err(error) if is_gone(&error) => return Ok(found),
+            // The system's error does not name the folder.
+            Err(error) => {
+                let why = format!("{}: {error}", String::from_utf8_lossy(path));
+                return Err(io::Error::new(error.kind(), why));
+            }
+            Ok(listed) => listed,
+        };
+        for entry in entries {
+            let entry = entry?;
+            let below = in_folder(path, entry.file_name().as_bytes());
+            let Some(about) = gone_is_none(entry.metadata())? else { continue };
+            if is_part(&below) {
+                self.remove_forgotten(&about, &below);
+            } else if !rules.skip(&below, about.is_dir()) {
+                found.extend(thing(&about, &entry.path())?.map(|thing| (below, thing)));
+            }
+        }
+        Ok(found)
     }
 
     /// Removes a hidden file that a killed run left behind. A newer one stays, because another command may be at work
@@ -178,14 +178,20 @@ pub(super) fn identity(about: &Metadata) -> u64 {
     about.ino() ^ born.map_or(0, |born| born.as_nanos() as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
-fn thing(about: &Metadata, read_link: impl FnOnce() -> io::Result<PathBuf>) -> io::Result<Option<Thing>> {
+/// Whether something is mounted on a folder. Kernels before 5.8 do not say.
+fn is_mount_point(folder: &Path) -> bool {
+    let about = statx(CWD, folder, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
+    about.is_ok_and(|about| about.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+fn thing(about: &Metadata, at: &Path) -> io::Result<Option<Thing>> {
     let nanos = about.mtime().saturating_mul(1_000_000_000).saturating_add(about.mtime_nsec());
     let (time, body) = if about.is_dir() {
-        (0, Body::Folder)
+        (0, if is_mount_point(at) { Body::MountPoint } else { Body::Folder })
     } else if about.is_file() {
         (nanos, Body::File { size: about.len(), mark: mark(nanos, jiff::Timestamp::now()) })
     } else if about.is_symlink() {
-        let Some(target) = gone_is_none(read_link())? else { return Ok(None) };
+        let Some(target) = gone_is_none(fs::read_link(at))? else { return Ok(None) };
         (nanos, Body::Link(target.into_os_string().into_vec()))
     } else {
         return Ok(None);
@@ -202,10 +208,8 @@ fn mark(changed: i64, now: jiff::Timestamp) -> i64 {
 
 impl Location for Here {
     fn look(&self, path: &[u8]) -> Result<Option<Thing>, Why> {
-        match gone_is_none(self.place(path).and_then(|place| fs::symlink_metadata(place.path())))? {
-            Some(about) => Ok(thing(&about, || self.read_link(path))?),
-            None => Ok(None),
-        }
+        let found = self.place(path).and_then(|place| thing(&place.metadata()?, place.path()));
+        Ok(gone_is_none(found)?.flatten())
     }
 
     fn walk(&self, path: &[u8], rules: &Rules) -> Result<BTreeMap<Below, Thing>, Why> {
@@ -252,10 +256,10 @@ impl Location for Here {
     fn discard(&self, hidden: &Hidden) -> Result<Option<Below>, Why> {
         let Some(now) = self.find_hidden(&hidden.at)? else { return Ok(None) };
         let place = self.place(&now)?;
-        let about = fs::symlink_metadata(place.path())?;
+        let about = place.metadata()?;
         // A file that this process may not read is not held open.
         let file = if about.is_file() { place.open(OFlags::RDONLY).ok() } else { None };
-        if thing(&about, || self.read_link(&now))?.is_none_or(|found| !hidden.knows(&found)) {
+        if thing(&about, place.path())?.is_none_or(|found| !hidden.knows(&found)) {
             return Ok(Some(now));
         }
         match self.remove(&now, about.is_dir()) {

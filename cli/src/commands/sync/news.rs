@@ -39,6 +39,11 @@ impl News<'_> {
             }
         }
 
+        if let Some(hearing) = &mut self.hearing {
+            let mounts = hearing.mounts.changed().map_err(Failure::io("read the list of mounts"))?;
+            here.extend(mounts.into_iter().filter(|path| engine.sides.here.below(path).is_some()));
+        }
+
         everything.iter().try_for_each(|side| engine.look_at_all(*side))?;
         let paths = here.iter().filter_map(|path| engine.sides.here.below(path));
         for path in topmost(paths.filter(|path| !path.is_empty() && !is_part(path))) {

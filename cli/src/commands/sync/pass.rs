@@ -4,7 +4,7 @@
 //! planned: after a newer look, somebody's change would pass for the old thing.
 
 use super::hands::{Done, Sides};
-use super::location::Outcome;
+use super::location::{Outcome, Overtaken};
 use super::plan::{Side, States, Step};
 use super::report::Report;
 use crate::interrupt;
@@ -43,7 +43,8 @@ impl<S: Sides> Pass<'_, S> {
         self.sides.journal().flush()?;
         for batch in self.batches(&steps).iter().take_while(|_| !interrupt::came()) {
             let (sides, states, may_grow) = (self.sides, &*self.states, self.may_grow);
-            for (step, outcome) in sides.at_once(batch, |step| (step, sides.carry_out(step, states, may_grow(step)))) {
+            let carry_out = |step: &Step| on_its_disk(sides, step, states, may_grow(step));
+            for (step, outcome) in sides.at_once(batch, |step| (step, carry_out(step))) {
                 ends.push((step, self.record(step, outcome)?));
             }
             sides.journal().flush()?;
@@ -88,4 +89,14 @@ impl<S: Sides> Pass<'_, S> {
         }
         Ok(End::Done)
     }
+}
+
+/// Carries out a step. It does not count if its local disk is gone afterwards: a file that landed in the bare mount
+/// point would seem removed when the disk is back.
+fn on_its_disk(sides: &impl Sides, step: &Step, states: &States, may_grow: bool) -> Outcome<Done> {
+    let done = sides.carry_out(step, states, may_grow)?;
+    let disk = states.mount_point_above(step.to().unwrap_or(step.path())).filter(|_| step.on() == Some(Side::Here));
+    let Some((path, disk)) = disk else { return Ok(done) };
+    let is_there = sides.on(Side::Here).look(path)?.is_some_and(|now| now.id == disk.id);
+    Ok(if is_there { done } else { Err(Overtaken) })
 }

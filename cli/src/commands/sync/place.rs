@@ -5,7 +5,7 @@
 
 use rustix::fs::{Mode, OFlags, open, openat};
 use std::ffi::OsStr;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
@@ -49,8 +49,16 @@ impl Place {
         Ok(open(&self.path, flags, Mode::RUSR | Mode::WUSR)?.into())
     }
 
-    pub(super) fn list(&self) -> io::Result<fs::ReadDir> {
-        fs::read_dir(path_of(&self.open(STEP)?))
+    /// Returns the metadata of the object itself, and not of the target of a link.
+    pub(super) fn metadata(&self) -> io::Result<Metadata> {
+        fs::symlink_metadata(&self.path)
+    }
+
+    /// Lists a folder. The paths of the entries are valid for as long as the returned file is open.
+    pub(super) fn list(&self) -> io::Result<(File, fs::ReadDir)> {
+        let folder = self.open(STEP)?;
+        let entries = fs::read_dir(path_of(&folder))?;
+        Ok((folder, entries))
     }
 
     pub(super) fn set_mode(&self, mode: u16) -> io::Result<()> {

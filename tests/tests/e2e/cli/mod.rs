@@ -6,5 +6,6 @@ mod metrics;
 mod mounting;
 mod overview;
 mod sync;
+mod sync_disks;
 mod terminal;
 mod watch;

@@ -19,6 +19,7 @@
 //! Renames are found by inode, and come first. Otherwise a renamed folder would look like a thousand removed files and
 //! a thousand new ones. So the steps are planned in passes, each from the states that the last pass left.
 
+mod disks;
 mod renames;
 mod steps;
 
@@ -87,16 +88,22 @@ pub(super) enum Body {
         mark: i64,
     },
     Link(Vec<u8>),
+    /// A local folder on which a disk is mounted.
+    MountPoint,
 }
 
 impl Thing {
     pub(super) fn is_folder(&self) -> bool {
-        self.body == Body::Folder
+        matches!(self.body, Body::Folder | Body::MountPoint)
     }
 
     /// Whether the thing or its content is another one than in `last`. The mode does not count.
     pub(super) fn differs(&self, last: &Thing) -> bool {
-        self.body != last.body || (matches!(self.body, Body::File { .. }) && self.id != last.id)
+        match self.body {
+            Body::Folder | Body::MountPoint => !last.is_folder(),
+            Body::File { .. } => self.body != last.body || self.id != last.id,
+            Body::Link(_) => self.body != last.body,
+        }
     }
 }
 
@@ -260,6 +267,11 @@ pub(super) fn parent(path: &[u8]) -> &[u8] {
 /// Whether one path is below another one.
 pub(super) fn is_below(path: &[u8], folder: &[u8]) -> bool {
     folder.is_empty() || path.strip_prefix(folder).is_some_and(|rest| rest.starts_with(b"/"))
+}
+
+/// Whether a path is this folder, or below it.
+pub(super) fn is_in(path: &[u8], folder: &[u8]) -> bool {
+    path == folder || is_below(path, folder)
 }
 
 /// Returns the paths that are not below another one of them.

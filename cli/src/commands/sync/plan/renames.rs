@@ -1,3 +1,4 @@
+use super::disks::MissingDisks;
 use super::{Below, Side, States, Step, Thing, Way, is_below, parent};
 use std::collections::{HashMap, HashSet};
 
@@ -20,6 +21,7 @@ struct Renames<'s> {
     at: HashMap<u64, Option<&'s Below>>,
     /// The inodes that are not at their last path any more.
     gone: HashSet<u64>,
+    missing: MissingDisks,
 }
 
 impl<'s> Renames<'s> {
@@ -36,7 +38,7 @@ impl<'s> Renames<'s> {
             at.entry(thing.id).and_modify(|location| *location = None).or_insert(Some(path));
         }
         let ids = gone.iter().map(|(_, id)| *id).collect();
-        Renames { states, side, on: side.other(), at, gone: ids }.steps(gone)
+        Renames { states, side, on: side.other(), at, gone: ids, missing: states.missing_disks() }.steps(gone)
     }
 
     fn steps(&self, gone: Vec<(&Below, u64)>) -> Vec<Step> {
@@ -70,7 +72,8 @@ impl<'s> Renames<'s> {
             }
             (Some(_), None) => false,
         };
-        is_it && same_kind && is_free && self.has_room(parent(to)) && !is_below(to, from)
+        let disks_are_there = !self.missing.have(from) && !self.missing.have(to);
+        is_it && same_kind && is_free && self.has_room(parent(to)) && !is_below(to, from) && disks_are_there
     }
 
     /// Whether the other side has the folder, or can make it because the folder is new, and not a renamed one.

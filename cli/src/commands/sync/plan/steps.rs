@@ -41,9 +41,10 @@ impl Planner<'_> {
         let states = self.states;
         let paths: BTreeSet<&Below> = states.last.keys().chain(states.here.keys()).chain(states.there.keys()).collect();
         let (mut kept, mut fates) = (Kept::default(), BTreeMap::new());
+        let missing = states.missing_disks();
         // The content of a folder comes before the folder.
         for path in paths.into_iter().rev() {
-            let fate = self.fate(path, &kept);
+            let fate = if missing.have(path) { Fate::Nothing } else { self.fate(path, &kept) };
             for side in Side::BOTH {
                 let has = states.on(side).contains_key(path);
                 let stays = match &fate {
@@ -103,7 +104,7 @@ impl Planner<'_> {
                 // Different files can have the same size and time.
                 if size == other { (self.is_same)(path) } else { Some(false) }
             }
-            (one, other) => Some(one == other),
+            _ => Some(!here.differs(there)),
         }
     }
 
@@ -126,6 +127,8 @@ impl Planner<'_> {
         }
         match (changed(Side::Here, here), changed(Side::There, there)) {
             _ if here.mode == there.mode || matches!(here.body, Body::Link(_)) => Fate::Agree,
+            // The mount point has to be recorded before its content, even if nobody may change the other mode.
+            _ if here.body == Body::MountPoint && last.is_none_or(|last| last.here.body != here.body) => Fate::Agree,
             (false, false) if last.is_some() => Fate::Agree,
             (false, true) => Fate::Mode(Side::Here, there.mode),
             (true, false) => Fate::Mode(Side::There, here.mode),
