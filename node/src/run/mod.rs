@@ -22,7 +22,7 @@ pub use clock::Clock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 pub(crate) use stopped::Stopped;
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
@@ -33,6 +33,9 @@ use waits::Watch;
 /// The most events that one step takes. Events that arrive together are processed, logged and sent as one batch.
 const EVENTS_AT_ONCE: usize = 1024;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The time after which the runner gives way between two steps. The node's connections and timers run on the same
+/// thread, and the runner never waits by itself while events or entries are left.
+const YIELD_EVERY: Duration = Duration::from_millis(5);
 
 pub(crate) struct Runner {
     pub(crate) id: NodeId,
@@ -66,6 +69,7 @@ impl Runner {
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut watch, mut troubles) = (Watch::default(), Troubles::default());
         let mut batch = Vec::with_capacity(EVENTS_AT_ONCE);
+        let mut yielded = Instant::now();
         let outcome = loop {
             let mut inputs = Vec::new();
             tokio::select! {
@@ -94,9 +98,9 @@ impl Runner {
             if let Err(stopped) = self.step(inputs) {
                 break Err(stopped);
             }
-            // The node's connections are tasks of this thread, and the loop above never waits while work is left.
-            if self.machine.is_behind() {
+            if yielded.elapsed() >= YIELD_EVERY {
                 tokio::task::yield_now().await;
+                yielded = Instant::now();
             }
         };
         self.disk.stop();
