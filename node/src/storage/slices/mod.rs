@@ -21,6 +21,7 @@
 
 mod error;
 mod files;
+mod index;
 mod location;
 mod read;
 mod record;
@@ -34,12 +35,12 @@ use baton_core::types::SliceId;
 use baton_proto::Summed;
 pub use error::{Part, SliceError};
 use files::{Files, drop_pages, if_readable, punch};
+use index::Index;
 use location::Location;
 use read::read_record;
 pub use scan::{DamagedRange, OpenReport};
 pub use scrub::{ScrubPosition, Scrubbed};
-use std::collections::hash_map::Entry;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, RwLock, RwLockWriteGuard};
@@ -60,7 +61,7 @@ pub struct Stats {
 
 pub struct SliceStore {
     files: Arc<Files>,
-    index: RwLock<HashMap<SliceId, Location>>,
+    index: RwLock<Index>,
     /// Slices that have turned out to be damaged since the start.
     damaged: Mutex<BTreeSet<SliceId>>,
     tail: Tail,
@@ -87,14 +88,13 @@ impl SliceStore {
             return self.must_be(id, data);
         }
         let location = self.write(id, data)?;
-        match self.lock_index().entry(id) {
-            Entry::Vacant(entry) => {
-                entry.insert(location);
-                return Ok(());
-            }
-            // Another thread has stored the same slice at the same time, and one of the two records is enough.
-            Entry::Occupied(_) => {}
+        let mut index = self.lock_index();
+        if !index.contains_key(&id) {
+            index.insert(id, location);
+            return Ok(());
         }
+        drop(index);
+        // Another thread has stored the same slice at the same time, and one of the two records is enough.
         self.free(location);
         self.must_be(id, data)
     }
@@ -174,7 +174,7 @@ impl SliceStore {
 
     /// Deletes a slice, if it is there, and frees its room. A crash may undo the deletion.
     pub fn delete(&self, id: SliceId) {
-        let location = self.lock_index().remove(&id);
+        let location = self.lock_index().remove(id);
         unpoisoned(self.damaged.lock()).remove(&id);
         if let Some(location) = location {
             self.free(location);
@@ -212,11 +212,10 @@ impl SliceStore {
 
     /// Returns the number of slices and bytes in the store. Never waits for the disk, even if it hangs during a write.
     pub fn stats(&self) -> Stats {
-        let index = unpoisoned(self.index.read());
-        Stats { slices: index.len(), bytes: index.values().map(|location| u64::from(location.len)).sum() }
+        unpoisoned(self.index.read()).stats()
     }
 
-    fn lock_index(&self) -> RwLockWriteGuard<'_, HashMap<SliceId, Location>> {
+    fn lock_index(&self) -> RwLockWriteGuard<'_, Index> {
         unpoisoned(self.index.write())
     }
 

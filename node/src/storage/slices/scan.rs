@@ -10,6 +10,7 @@
 
 use super::error::SliceError;
 use super::files::{Files, if_readable, punch, read_up_to};
+use super::index::Index;
 use super::location::{ALIGN, Location};
 use super::read::damaged_block;
 use super::record::{self, HEADER_MAX, Header};
@@ -43,7 +44,7 @@ pub struct DamagedRange {
 
 #[derive(Default)]
 pub(super) struct Found {
-    pub(super) index: HashMap<SliceId, Location>,
+    pub(super) index: Index,
     pub(super) live: HashMap<u32, u32>,
     /// Old records of slices that were stored again later. A crash came before the removal of these records, or undid
     /// the removal.
@@ -64,7 +65,7 @@ pub(super) fn folder(files: &Files) -> Result<Found, SliceError> {
         found.remove(files, location).map_err(SliceError::io("write to", &files.path(location.segment)))?;
     }
     found.report.slices = found.index.len();
-    found.report.bytes = found.index.values().map(|location| u64::from(location.len)).sum();
+    found.report.bytes = found.index.stats().bytes;
     found.report.segments = found.live.len();
     Ok(found)
 }

@@ -101,6 +101,18 @@ fn a_slice_has_bytes_but_not_too_many() {
 }
 
 #[test]
+fn the_bytes_of_replaced_and_deleted_slices_do_not_count() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, 9000)).unwrap();
+    store.put(id(2), &summed(2, 500)).unwrap();
+    store.replace(id(1), &summed(1, 9000)).unwrap();
+    assert_eq!(store.stats(), Stats { slices: 2, bytes: 9500 });
+    [2, 2, 3].into_iter().for_each(|number| store.delete(id(number)));
+    assert_eq!(store.stats(), Stats { slices: 1, bytes: 9000 });
+}
+
+#[test]
 fn storing_a_slice_again_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
