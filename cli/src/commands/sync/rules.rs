@@ -1,8 +1,9 @@
-//! The rules for paths that are left out: `.batonignore` in the folder, `--exclude`, incomplete files, and the
-//! cluster's records of jobs.
+//! The rules for paths that are left out: `.batonignore` in the folder, `--exclude`, incomplete files, the
+//! cluster's records of jobs, and paths that are too long.
 
 use crate::failure::Failure;
 use crate::jobs;
+use baton_core::limits::PATH_MAX;
 use baton_fs_mount::tree::is_part;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use std::ffi::OsStr;
@@ -31,6 +32,11 @@ impl Rules {
 
     /// Whether a path itself is left out. The folders above it are not checked.
     pub(super) fn skip(&self, path: &[u8], is_folder: bool) -> bool {
+        // Every path is kept in memory, which would grow with the square of the depth.
+        if path.len() > PATH_MAX {
+            tracing::warn!("paths of more than {PATH_MAX} bytes are not kept in step");
+            return true;
+        }
         let is_of_jobs = path.split(|byte| *byte == b'/').next() == Some(jobs::FOLDER.as_bytes());
         is_part(path) || is_of_jobs || self.0.matched(Path::new(OsStr::from_bytes(path)), is_folder).is_ignore()
     }
@@ -67,6 +73,7 @@ mod tests {
         ] {
             assert_eq!(rules.skip_with_folders(path.as_bytes(), is_folder), left_out, "{path}");
         }
+        assert_eq!([PATH_MAX, PATH_MAX + 1].map(|len| rules.skip(&vec![b'd'; len], true)), [false, true]);
         assert!(Rules::read(Path::new("/nowhere"), &["a{".into()]).is_err());
     }
 }
