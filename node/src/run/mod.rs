@@ -33,9 +33,9 @@ use waits::Watch;
 /// The most events that one step takes. Events that arrive together are processed, logged and sent as one batch.
 const EVENTS_AT_ONCE: usize = 1024;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The time after which the runner gives way between two steps. The node's connections and timers run on the same
+/// The time after which a busy runner gives way between two steps. The node's connections and timers run on the same
 /// thread, and the runner never waits by itself while events or entries are left.
-const YIELD_EVERY: Duration = Duration::from_millis(5);
+const BUSY_MAX: Duration = Duration::from_millis(10);
 
 pub(crate) struct Runner {
     pub(crate) id: NodeId,
@@ -69,7 +69,7 @@ impl Runner {
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut watch, mut troubles) = (Watch::default(), Troubles::default());
         let mut batch = Vec::with_capacity(EVENTS_AT_ONCE);
-        let mut yielded = Instant::now();
+        let mut busy_since = None;
         let outcome = loop {
             let mut inputs = Vec::new();
             tokio::select! {
@@ -98,9 +98,11 @@ impl Runner {
             if let Err(stopped) = self.step(inputs) {
                 break Err(stopped);
             }
-            if yielded.elapsed() >= YIELD_EVERY {
+            if self.events.is_empty() && !self.machine.is_behind() {
+                busy_since = None;
+            } else if busy_since.get_or_insert_with(Instant::now).elapsed() >= BUSY_MAX {
+                busy_since = None;
                 tokio::task::yield_now().await;
-                yielded = Instant::now();
             }
         };
         self.disk.stop();
