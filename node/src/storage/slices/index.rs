@@ -1,10 +1,16 @@
 //! The locations of all slices in the store.
 
-use super::Stats;
 use super::location::Location;
 use baton_core::types::SliceId;
 use std::collections::HashMap;
 use std::ops::Deref;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stats {
+    pub slices: usize,
+    /// The bytes of the slices' data.
+    pub bytes: u64,
+}
 
 /// A map of locations that also counts their bytes, because every mount asks for a node's status twice a second.
 #[derive(Default)]

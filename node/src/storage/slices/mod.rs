@@ -36,6 +36,7 @@ use baton_proto::Summed;
 pub use error::{Part, SliceError};
 use files::{Files, drop_pages, if_readable, punch};
 use index::Index;
+pub use index::Stats;
 use location::Location;
 use read::read_record;
 pub use scan::{DamagedRange, OpenReport};
@@ -51,13 +52,6 @@ use tail::Tail;
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 /// The shortest slice that [`SliceStore::uncache`] drops.
 const UNCACHED_MIN: u32 = 512 * 1024;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stats {
-    pub slices: usize,
-    /// The bytes of the slices' data.
-    pub bytes: u64,
-}
 
 pub struct SliceStore {
     files: Arc<Files>,
