@@ -126,12 +126,13 @@ impl Running {
 
     /// Takes the answer to a question, which may have been given under copies of everything that it rests on.
     pub(crate) fn answered(&mut self, reply: Reply, under_copies: bool, now: u64) -> Next {
-        self.under_copies = under_copies;
         let reply = self.one_page(reply);
         if under_copies {
             self.is_covered(now);
         }
-        self.replied(reply, now)
+        let next = self.replied(reply, now);
+        self.under_copies = under_copies;
+        next
     }
 
     /// Cuts a listing down to the page that the program asked for.
@@ -146,7 +147,9 @@ impl Running {
         reply
     }
 
+    /// Takes a reply that no copies cover. Those that come with a command's reply may be newer than the reply.
     pub(crate) fn replied(&mut self, reply: Reply, now: u64) -> Next {
+        self.under_copies = false;
         match reply {
             Reply::NeedGroups if self.cred.groups.is_none() => Next::AskGroups,
             // Nothing is in the way of the lock any more, and nobody gave it out.

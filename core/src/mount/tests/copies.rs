@@ -1,7 +1,7 @@
 //! Conversations between a mount, its node and its kernel about copies.
 
 use super::*;
-use crate::meta::ops::{Lookup, LookupName, Mkdir, ReadDir, Rename, RenameHow, SetAttr};
+use crate::meta::ops::{Create, Lookup, LookupName, Mkdir, ReadDir, Rename, RenameHow, SetAttr};
 use crate::meta::testing::SET_NOTHING;
 use crate::meta::{DirEntry, Entry, Fact, Inode, Key, Query, Record, Value};
 use crate::types::{Cookie, Object, Version};
@@ -459,4 +459,17 @@ fn facts_asked_for_before_copies_were_given_back_are_not_believed() {
     s.says(ToMount::Answer { id: asked.unwrap(), reply, facts: of_name("f") });
     s.out.clear();
     assert!(!s.knows(&lookup("f")), "they are of another stream");
+}
+
+/// Seed 53103: the node applied a write in the same step, so the copy with the reply was newer than the reply.
+#[test]
+fn the_kernel_keeps_nothing_of_a_reply_that_follows_an_answer_under_copies() {
+    let mut s = Script::leased(&stat());
+    let (exclusive, truncate, read, write) = (false, false, true, true);
+    s.call(Call::Create(Create { dir: Ino::ROOT, name: name("f"), mode: 0o666, exclusive, truncate, read, write }));
+    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Delegated(Ino(5))))]));
+    s.says(ToMount::Answer { id: 3, reply: Reply::Done(Answer::Attr(attr(5))), facts: of_file() });
+    s.says(ToMount::Copies(vec![(2, of_file_with(7))]));
+    s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::Attr(attr(5))))]));
+    assert_eq!(s.valid(), Some(Valid::default()));
 }
