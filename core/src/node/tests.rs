@@ -6,6 +6,7 @@ mod copies;
 mod disks;
 mod fairness;
 mod freezing;
+mod hostile;
 mod lies;
 mod members;
 mod merging;

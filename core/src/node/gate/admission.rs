@@ -3,6 +3,7 @@
 use crate::session::Command;
 use crate::types::{Errno, Ino, Numbers, Object, SessionId};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 #[derive(Default)]
 pub(super) struct Admission {
@@ -92,6 +93,14 @@ impl Admission {
     /// Whether a command waits or is under way.
     pub(super) fn has(&self, session: SessionId, number: u64) -> bool {
         self.under_way.contains_key(&(session, number)) || self.waits(session, number)
+    }
+
+    /// Returns the weight of the session's commands with these numbers that a follower keeps.
+    pub(super) fn weight_of(&self, session: SessionId, numbers: Range<u64>) -> usize {
+        let admitted = self.under_way.range((session, numbers.start)..(session, numbers.end));
+        let sent = admitted.filter_map(|(_, admitted)| admitted.sent.as_ref().map(|(command, _)| command));
+        let waiting = self.waiting.get(&session).into_iter().flatten().map(|waiting| &waiting.command);
+        sent.chain(waiting.filter(|command| numbers.contains(&command.number))).map(Command::weight).sum()
     }
 
     /// Returns the commands that have the token of any of these objects, and will not look up their names again.

@@ -15,7 +15,7 @@
 
 use super::admission::{Admitted, Stage, Waiting};
 use super::{Answered, Gate, Here, Outbox, tell_recalls};
-use crate::limits::SESSION_WINDOW;
+use crate::limits::{SESSION_WINDOW, SESSION_WINDOW_BYTES};
 use crate::meta::{Fault, Op};
 use crate::node::here::Connected;
 use crate::node::io::Conn;
@@ -146,7 +146,8 @@ impl Gate {
         let before = number.saturating_sub(1);
         let is_here =
             self.admission.under_way.contains_key(&(session, before)) || self.admission.waits(session, before);
-        before <= answered || is_here && before - answered < SESSION_WINDOW as u64
+        let has_room = || self.admission.weight_of(session, answered + 1..number) < SESSION_WINDOW_BYTES;
+        before <= answered || is_here && before - answered < SESSION_WINDOW as u64 && has_room()
     }
 
     fn holds_nothing_of(&self, command: &Command, here: &Here) -> bool {

@@ -1,6 +1,7 @@
 //! Answers the questions of mounts and of other nodes, now or later.
 
 use super::questions::{Asker, Draft, Listing, Question, Wants};
+use super::quota::Charge;
 use super::{Gate, Here, Outbox};
 use crate::meta::{Answer, Query};
 use crate::node::io::{Conn, Output};
@@ -25,12 +26,14 @@ impl Gate {
         here: &Here,
         out: &mut Outbox,
     ) {
+        let who = here.principal(conn);
+        let Some(charge) = self.quota.charge(who, &cred) else { return };
         if here.leads() {
-            let (who, session) = (here.principal(conn), self.session_of(conn));
-            self.ask_leader(Question { asker: Asker::Mount { conn, id, wants }, who, session, cred, query }, here, out);
+            let (asker, session) = (Asker::Mount { conn, id, wants }, self.session_of(conn));
+            self.ask_leader(Question { asker, who, session, cred, query, _charge: charge }, here, out);
         } else {
             let until = here.mono() + TOKENS_WITHIN_US;
-            self.answer_or_pass_on((conn, id, wants), (cred, query, None), until, here, out);
+            self.answer_or_pass_on((conn, id, wants), (cred, query, charge, None), until, here, out);
         }
     }
 
@@ -39,7 +42,7 @@ impl Gate {
     fn answer_or_pass_on(
         &mut self,
         (conn, id, wants): (Conn, u64, Wants),
-        (cred, query, draft): (Cred, Query, Option<Box<Draft>>),
+        (cred, query, charge, draft): (Cred, Query, Charge, Option<Box<Draft>>),
         until: u64,
         here: &Here,
         out: &mut Outbox,
@@ -51,14 +54,14 @@ impl Gate {
         match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, &query, keep), draft, here, out)) {
             Ok((reply, facts)) => out.tell(conn, ToMount::Answer { id, reply, facts }),
             Err(Some(draft)) if waits => {
-                self.questions.listings.push(Listing { conn, id, wants, cred, query, draft, until });
+                self.questions.listings.push(Listing { conn, id, wants, cred, query, charge, draft, until });
             }
             Err(_) if wants == Wants::Copies => {
                 out.tell(conn, ToMount::Answer { id, reply: IN_VAIN, facts: Vec::new() })
             }
             Err(_) => {
                 if here.consensus.leader().is_some() {
-                    self.questions.pass_on(conn, id, cred, query);
+                    self.questions.pass_on(conn, id, cred, query, charge);
                     self.ask_leader_for(conn, here, out);
                 }
             }
@@ -87,8 +90,8 @@ impl Gate {
             |listing: &Listing| here.mono() >= listing.until || has_lease && listing.draft.lacks.iter().all(has);
         let (ready, waiting) = std::mem::take(&mut self.questions.listings).into_iter().partition(is_ready);
         self.questions.listings = waiting;
-        for Listing { conn, id, wants, cred, query, draft, until } in ready {
-            self.answer_or_pass_on((conn, id, wants), (cred, query, Some(draft)), until, here, out);
+        for Listing { conn, id, wants, cred, query, charge, draft, until } in ready {
+            self.answer_or_pass_on((conn, id, wants), (cred, query, charge, Some(draft)), until, here, out);
         }
     }
 
@@ -101,7 +104,8 @@ impl Gate {
         out: &mut Outbox,
     ) {
         if here.leads() {
-            self.ask_leader(Question { asker: Asker::Peer(from, id), who, session, cred, query }, here, out);
+            let Some(_charge) = self.quota.charge(who, &cred) else { return };
+            self.ask_leader(Question { asker: Asker::Peer(from, id), who, session, cred, query, _charge }, here, out);
         } else {
             out.send(from, ToPeer::Answer { id, reply: None });
         }
@@ -151,7 +155,7 @@ impl Gate {
     }
 
     fn answer(&mut self, question: Question, here: &Here, out: &mut Outbox) {
-        let Question { asker, who, session, cred, query } = &question;
+        let Question { asker, who, session, cred, query, .. } = &question;
         let answer = match (here.state.asker(*who, cred, query, &mut out.load), *asker) {
             (Ok(_), _) if matches!(query, Query::GetTerms(_)) => {
                 Ok((Reply::Done(Answer::Terms(self.holders.renew(&question, here))), Vec::new()))

@@ -20,7 +20,7 @@
 //! * Copies: [`copies`] knows who has them, and [`lend`] gives them out.
 //! * Tokens: [`tokens`] has those of this node, [`pass`] moves them between the nodes, and [`edges`] makes sure that no
 //!   message about them is lost.
-//! * Questions: [`questions`] has those that wait, and [`answer`] answers them.
+//! * Questions: [`questions`] has those that wait, [`quota`] bounds them, and [`answer`] answers them.
 //! * Delegations: [`holders`] has mounts return them. Only for these do questions wait. [`handover`] lists the
 //!   copies of a holder's [`offer`], and a [`revocation`] waits for tokens.
 //! * [`rows`] lists copies for people.
@@ -36,6 +36,7 @@ mod lend;
 mod offer;
 mod pass;
 mod questions;
+mod quota;
 mod revocation;
 mod rows;
 mod tokens;
@@ -43,6 +44,8 @@ mod tokens;
 pub use copies::CopiesStatus;
 pub(super) use copies::CopyUse;
 pub(super) use questions::Wants;
+#[cfg(test)]
+pub(super) use quota::QUESTIONS_BYTES_MAX;
 pub use rows::{CopyRow, Kept};
 pub use tokens::{PARCEL_MAX, TokenStatus};
 
@@ -59,6 +62,7 @@ use copies::Copies;
 use holders::Holders;
 use offer::Offer;
 use questions::Questions;
+use quota::Quota;
 use std::collections::{BTreeMap, BTreeSet};
 use tokens::Tokens;
 
@@ -68,6 +72,7 @@ pub(super) struct Gate {
     admission: Admission,
     tokens: Tokens,
     questions: Questions,
+    quota: Quota,
     holders: Holders,
     offers: Vec<Offer>,
     /// Commands that were applied in this step. Their mounts get copies with the replies.
@@ -148,6 +153,7 @@ impl Gate {
     pub(super) fn expire(&mut self, here: &Here) {
         self.copies.expire(here.mono(), FORGOTTEN_AT_ONCE);
         self.copies.prune(&*here.state.read());
+        self.quota.prune();
     }
 
     /// Returns the time until which this node's mounts may use copies.

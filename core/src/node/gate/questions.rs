@@ -1,5 +1,6 @@
 //! Questions that wait: on the leader, until it may answer; on other nodes, until the leader has answered.
 
+use super::quota::{Charge, QUESTION_BYTES, QUESTIONS_BYTES_MAX};
 use crate::meta::{Fact, Query};
 use crate::node::io::Conn;
 use crate::session::Reply;
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 const ASKED_US: u64 = 10_000_000;
 /// The most questions that may wait on one node. Further ones are dropped: mounts ask again if they get no answer.
 pub(super) const WAITING_MAX: usize = 65_536;
+const _: () = assert!(QUESTIONS_BYTES_MAX / QUESTION_BYTES < WAITING_MAX, "one guest must leave room for others");
 /// The most questions of one mount that the leader has at once. Their answers must not fill the stream that other mounts
 /// of this node need. The next ones wait here, up to a number.
 const AT_LEADER_MAX: usize = 256;
@@ -37,6 +39,7 @@ pub(super) struct Listing {
     pub(super) wants: Wants,
     pub(super) cred: Cred,
     pub(super) query: Query,
+    pub(super) charge: Charge,
     pub(super) draft: Box<Draft>,
     /// The leader is asked if the tokens have not come by then.
     pub(super) until: u64,
@@ -56,7 +59,7 @@ pub(in crate::node) struct Draft {
 struct Passing {
     at_leader: usize,
     /// Those that were not sent yet, by the mount's own ids.
-    behind: VecDeque<(u64, Cred, Query)>,
+    behind: VecDeque<(u64, Cred, Query, Charge)>,
 }
 
 /// A mount's question, under the mount's own id, and when it was passed on.
@@ -64,6 +67,7 @@ struct Asked {
     conn: Conn,
     id: u64,
     at: u64,
+    _charge: Charge,
 }
 
 pub(in crate::node) struct Question {
@@ -72,6 +76,7 @@ pub(in crate::node) struct Question {
     pub(in crate::node) session: Option<SessionId>,
     pub(in crate::node) cred: Cred,
     pub(in crate::node) query: Query,
+    pub(super) _charge: Charge,
 }
 
 #[derive(Clone, Copy)]
@@ -103,21 +108,21 @@ impl Questions {
     }
 
     /// Takes a question for the leader. It is sent when [`Self::next_of`] returns it.
-    pub(super) fn pass_on(&mut self, conn: Conn, id: u64, cred: Cred, query: Query) {
+    pub(super) fn pass_on(&mut self, conn: Conn, id: u64, cred: Cred, query: Query, charge: Charge) {
         let passing = self.passing.entry(conn).or_default();
         if passing.behind.len() < BEHIND_MAX {
-            passing.behind.push_back((id, cred, query));
+            passing.behind.push_back((id, cred, query, charge));
         }
     }
 
     /// Returns the next question of this mount that the leader may get now, with the question's id there.
     pub(super) fn next_of(&mut self, conn: Conn, now: u64) -> Option<(u64, Cred, Query)> {
         let passing = self.passing.get_mut(&conn).filter(|passing| passing.at_leader < AT_LEADER_MAX)?;
-        let (id, cred, query) = passing.behind.pop_front()?;
+        let (id, cred, query, _charge) = passing.behind.pop_front()?;
         passing.at_leader += 1;
         let own = self.next;
         self.next += 1;
-        self.asked.insert(own, Asked { conn, id, at: now });
+        self.asked.insert(own, Asked { conn, id, at: now, _charge });
         Some((own, cred, query))
     }
 
@@ -167,7 +172,9 @@ mod tests {
     const ONE: Conn = Conn(2);
 
     fn ask(questions: &mut Questions, conn: Conn, ids: std::ops::Range<u64>) {
-        ids.for_each(|id| questions.pass_on(conn, id, Cred::ROOT, GetAttr { ino: Ino::ROOT }.into()));
+        ids.for_each(|id| {
+            questions.pass_on(conn, id, Cred::ROOT, GetAttr { ino: Ino::ROOT }.into(), Charge::default())
+        });
     }
 
     fn sent(questions: &mut Questions, conn: Conn, now: u64) -> Vec<u64> {

@@ -20,6 +20,7 @@ mod regions;
 mod room;
 mod seats;
 mod turns;
+mod window;
 
 pub(super) use propose::{Refused, Taken};
 
@@ -43,6 +44,7 @@ use regions::Regions;
 use seats::Seats;
 use std::collections::{BTreeMap, BTreeSet};
 use turns::{Ahead, Turns};
+use window::Window;
 
 /// A snapshot that was offered is offered again after this long.
 const SNAPSHOT_AGAIN_US: u64 = 10_000_000;
@@ -55,8 +57,8 @@ pub(super) struct Leader {
     queue: Turns,
     ahead: Ahead,
     last_stamp: Stamp,
-    /// For each session, the highest command number that was put into the queue in this term.
-    queued: BTreeMap<SessionId, u64>,
+    /// For each session, the commands that were put into the queue in this term.
+    queued: BTreeMap<SessionId, Window>,
     /// The node through which each session's commands come. The sessions of this node's own mounts are not listed.
     routes: BTreeMap<SessionId, NodeId>,
     /// When each session was last heard from.

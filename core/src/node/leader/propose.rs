@@ -5,14 +5,14 @@ use super::{Here, Item, Leader, Outbox};
 use crate::limits::WAITING_CHANGES_MAX;
 use crate::protocol::{Batch, encode_batch};
 use crate::session::{Command, Reply};
-use crate::types::{Errno, NodeId, SessionId};
+use crate::types::{Errno, NodeId, Principal, SessionId};
 
 /// The leader's decision about a command that came.
 pub(in crate::node) enum Taken {
     /// The command is the next one of its session. With an error, the leader refuses the command: its number is used
     /// up, and nothing else happens.
     Next(Option<Errno>),
-    /// An earlier command of the session is missing.
+    /// An earlier command of the session is missing, or too many of them are not applied yet.
     Early,
     /// The command came before.
     Again,
@@ -26,11 +26,15 @@ impl Leader {
     /// Takes a command if it is the next one of its session, whose last applied command is `last`.
     pub(in crate::node) fn take(&mut self, command: &Command, last: u64, here: &Here) -> Taken {
         let (id, number) = (command.session, command.number);
-        let next = self.queued.get(&id).copied().unwrap_or(0).max(last) + 1;
+        let window = self.queued.entry(id).or_default();
+        let next = window.next_after(last);
         if number != next {
             return if number > next { Taken::Early } else { Taken::Again };
         }
-        self.queued.insert(id, number);
+        if window.is_full() && here.state.access().owner(id) != Principal::Operator {
+            return Taken::Early;
+        }
+        window.push(command.weight());
         // Only a new command proves that the mount is alive: nodes resend admitted commands by themselves.
         self.hears_from(id, here.mono());
         Taken::Next(denied(&command.op, self.since, here))

@@ -13,6 +13,7 @@
 //!
 //! Invariants:
 //! * a session's commands stay in their order, and its end or a revocation keeps its place among them;
+//! * a mount that repeats its greeting or its goodbye cannot make a line grow without bound;
 //! * a session whose line is not empty is in `order` exactly once;
 //! * a turn takes [`TURN_BYTES`] at most, or one command. So a new command waits for one turn of each other session.
 
@@ -20,6 +21,9 @@ use crate::limits::{AHEAD_BYTES_MAX, AHEAD_COMMANDS_MAX, BATCH_BYTES_MAX, BATCH_
 use crate::protocol::Item;
 use crate::types::SessionId;
 use std::collections::{BTreeMap, VecDeque};
+
+/// The most requests for a session of one guest or user that wait. A node repeats a request that was dropped.
+const OPENINGS_MAX: usize = 32;
 
 /// Everything that waits to be proposed.
 #[derive(Default)]
@@ -56,7 +60,16 @@ impl Turns {
                 line.push_back(item);
             }
             Item::EndSession(session) | Item::RevokeSome { session, .. } => {
-                self.lines.get_mut(session).unwrap_or(&mut self.own).push_back(item)
+                let line = self.lines.get_mut(session).unwrap_or(&mut self.own);
+                if !matches!(item, Item::EndSession(_)) || !line.contains(&item) {
+                    line.push_back(item);
+                }
+            }
+            Item::OpenSessionOf { who, .. } => {
+                let is_theirs = |queued: &&Item| matches!(queued, Item::OpenSessionOf { who: of, .. } if of == who);
+                if self.own.iter().filter(is_theirs).count() < OPENINGS_MAX {
+                    self.own.push_back(item);
+                }
             }
             _ => self.own.push_back(item),
         }

@@ -2,13 +2,16 @@
 
 use super::hostile::{Hostile, RUNTIME, call, connect, ino, read, write};
 use super::site::{SOON, Site};
-use baton_core::limits::READ_MAX;
+use crate::semantics::ahead::held_file;
+use baton_core::limits::{GROUPS_MAX, READ_MAX};
 use baton_core::meta::Query;
-use baton_core::meta::ops::{ReadLayout, SliceRef, Write, WriteData};
+use baton_core::meta::ops::{GetAttr, ReadLayout, SliceRef, Write, WriteData};
 use baton_core::session::ToNode;
 use baton_core::types::{Cred, Errno, NodeId, SliceId};
 use baton_proto::GetSlice;
 use baton_tests::harness::{RawBytes, eventually, operator, sh};
+use rustix::fs::OFlags;
+use rustix::process::Signal;
 use tonic::{Code, Request};
 
 #[test]
@@ -123,4 +126,31 @@ fn short_questions_with_long_answers_take_no_more_memory_than_the_quota_of_bytes
     let frugal = site.mount("bob", "--max-bytes 16M");
     sh(frugal.dir(), "for i in 1 2 3 4; do dd if=/dev/zero of=f$i bs=1M count=2 & done; wait");
     assert_eq!(sh(frugal.dir(), "cat f? sparse | wc -c").trim(), "11928608");
+}
+
+/// The questions wait for a frozen mount that holds their file. Together they have 400 MB.
+#[test]
+fn questions_with_many_groups_do_not_fill_a_nodes_memory() {
+    let mut site = Site::start(1);
+    let (eve, mut holder) = (site.guest("eve", ""), site.cluster.mount());
+    let mut hostile = Hostile::open(&site.cluster.addresses(), &eve, 1);
+    let node = site.cluster.leader();
+    let before = site.cluster.process(node).resident();
+    let _file = held_file(&site.cluster, &holder, "held", OFlags::empty());
+    let query = Query::from(GetAttr { ino: ino(holder.path("held")) });
+    let cred = Cred { groups: Some(vec![7; GROUPS_MAX]), ..Cred::ROOT };
+    holder.process().signal(Signal::STOP);
+    let mut most = 0;
+    for batch in 0..16 {
+        for id in 100 * batch..100 * (batch + 1) {
+            hostile.tell(ToNode::Ask { id, cred: cred.clone(), query: query.clone(), keep: true });
+        }
+        // The node has read the questions when it answers this.
+        hostile.lease();
+        most = most.max(site.cluster.process(node).resident());
+    }
+    holder.process().signal(Signal::CONT);
+    let grown = most.saturating_sub(before) >> 20;
+    println!("the node has grown by {grown} MiB");
+    assert!(grown < 70, "the node has grown by {grown} MiB");
 }
