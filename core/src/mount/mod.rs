@@ -457,9 +457,7 @@ impl MountMachine {
         lost.retain(|call| *call != JOURNAL);
         let (unsaved, failing) = self.lose_journal();
         lost.extend(failing);
-        // Slices of the old session may be collected at any time, so a call that stored one and has not used it yet is
-        // lost too.
-        lost.extend(self.calls.those(Running::has_stored_slice));
+        lost.extend(self.calls.those(Running::needs_its_session));
         let unlocked = self.locks.lose_all(&self.handles.inos());
         self.out.push(Output::Fenced { lost: lost.len(), unlocked, unsaved });
         // Nothing may be written that relied on lost locks either: others may have them by now.
