@@ -131,7 +131,7 @@ impl Running {
             self.is_covered(now);
         }
         let next = self.replied(reply, now);
-        self.under_copies = under_copies;
+        self.under_copies = under_copies && matches!(next, Next::Run);
         next
     }
 
