@@ -33,8 +33,8 @@ type Holder = (Ino, u64, LockKind);
 struct Held {
     /// The open file through which the owner locked last.
     through: Handle,
-    /// Whether the owner was given a lock, and did not only ask for one.
-    surely: bool,
+    /// Whether the owner was given a lock, or may still get one after a timeout. Otherwise it has only asked for one.
+    is_granted: bool,
 }
 
 #[derive(Default)]
@@ -76,7 +76,7 @@ impl Locks {
         match *call {
             Call::Lock { ino, owner, kind, handle, .. } => {
                 let held = self.holders.entry((ino, owner, kind));
-                held.or_insert(Held { through: handle, surely: false }).through = handle;
+                held.or_insert(Held { through: handle, is_granted: false }).through = handle;
                 None
             }
             Call::Unlock { ino, owner, kind, start, end } => {
@@ -100,12 +100,10 @@ impl Locks {
         if let Call::Lock { ino, owner, kind, handle, .. } = *call {
             let holder = (ino, owner, kind);
             match failed {
-                None => drop(self.holders.insert(holder, Held { through: handle, surely: true })),
-                // The command may still be applied.
-                Some(Errno::ETIMEDOUT) => {
-                    _ = self.holders.entry(holder).or_insert(Held { through: handle, surely: false })
+                None | Some(Errno::ETIMEDOUT) => {
+                    _ = self.holders.insert(holder, Held { through: handle, is_granted: true })
                 }
-                Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| !held.surely) => {
+                Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| !held.is_granted) => {
                     self.holders.remove(&holder);
                 }
                 Some(_) => {}

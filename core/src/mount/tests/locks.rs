@@ -416,3 +416,34 @@ fn an_unsent_release_stays_ahead_of_the_next_lock_in_a_new_session() {
     s.welcome(2);
     assert!(matches!(s.commands()[..], [Op::Unlock(_), Op::Lock(_)]));
 }
+
+/// In a new session, the cancellation would find no request. That means "granted" in the session of the request.
+#[test]
+fn an_interrupted_wait_does_not_succeed_in_a_new_session() {
+    let mut s = Script::connected();
+    s.open();
+    let waits = s.call(lock(1, true));
+    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
+    s.call(closes(1));
+    s.done(2);
+    (0..SESSION_WINDOW).for_each(|_| _ = s.unlink());
+    s.give(Input::Interrupt { call: waits });
+    s.gone(1);
+    s.welcome(2);
+    s.done(1);
+    assert_eq!(s.outcomes().into_iter().find(|(call, _)| *call == waits), Some((waits, Err(Errno::EIO))));
+}
+
+#[test]
+fn a_lock_that_timed_out_is_released_even_if_a_later_one_was_refused() {
+    let mut s = Script::connected();
+    s.mount.hearing.patience = Patience { lasts: 3_000_000, soft: true };
+    s.call(lock(1, false));
+    s.wait(3_100_000);
+    s.done(1);
+    s.call(lock(1, false));
+    s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::LockedBy(None)))]));
+    s.out.clear();
+    s.call(closes(1));
+    assert!(matches!(s.commands()[..], [Op::Unlock(_)]));
+}
