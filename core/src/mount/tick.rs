@@ -4,8 +4,8 @@ use super::MountMachine;
 use super::call::{Call, CallId, Running};
 use super::io::Output;
 use super::kernel::Kernel;
-use crate::meta::ops::GetAttr;
-use crate::types::{Errno, Ino};
+use crate::meta::ops::GetStatFs;
+use crate::types::Errno;
 
 /// A slice that no node took or had is tried again after this long.
 const RETRY_SLICE_US: u64 = 200_000;
@@ -30,7 +30,8 @@ impl MountMachine {
         self.kernel.tick_locations(now).into_iter().for_each(|call| self.go_on(call, Running::let_go));
         // Calls lose patience last, because everything above may have ended them.
         if self.hearing.has_to_ask(&self.calls, now) {
-            self.begin_own(vec![Call::Ask(GetAttr { ino: Ino::ROOT }.into())]);
+            // No copy can answer this question.
+            self.begin_own(vec![Call::Ask(GetStatFs {}.into())]);
         }
         self.hearing.due(&self.calls, now).into_iter().for_each(|id| self.lose_patience(id));
     }
