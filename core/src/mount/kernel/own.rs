@@ -10,7 +10,7 @@
 //!               --> node: GaveBack(d), Command, ... Copies(d, d/new, new), Reply --> kernel
 //! ```
 //! Copies of the names and the rights that a command changes stay with its mount: the kernel learns the new ones with
-//! the reply.
+//! the reply. If the call has timed out by then, the kernel is told to forget them.
 
 use super::{Context, Kernel, owners};
 use crate::meta::{Memory, Op};
@@ -32,6 +32,10 @@ fn changes(op: &Op, copies: &Copies) -> Vec<(Ino, bool)> {
     changes.sort_unstable_by_key(|(ino, is_known)| (*ino, !is_known));
     changes.dedup_by_key(|(ino, _)| *ino);
     changes
+}
+
+fn names_of(op: &Op) -> impl Iterator<Item = Object> {
+    op.names().into_iter().map(|(dir, name)| Object::Entry(dir, name.clone()))
 }
 
 impl Kernel {
@@ -61,7 +65,10 @@ impl Kernel {
 
     /// Notes that a command of this mount has its reply, and takes the copies that came with the reply.
     pub(crate) fn changed(&mut self, sent: &Sent, mount: &mut Context<'_>) {
-        self.names_changed(sent.command.op.plain(), mount);
+        match mount.programs.calls.get(sent.call) {
+            Some(_) => self.names_changed(sent.command.op.plain(), mount),
+            None => self.changed_unseen(sent.command.op.plain(), mount),
+        }
         let left = mount.copies.left_by(sent.command.number);
         let touched = sent.command.op.touches(&Memory::default()).unwrap_or_default();
         let made = if let Op::Forward(forward) = &sent.command.op { forward.made } else { None };
@@ -76,6 +83,20 @@ impl Kernel {
         }
     }
 
+    /// Has the kernel forget the names and rights that a command has changed after its call had failed.
+    fn changed_unseen(&mut self, op: &Op, mount: &mut Context<'_>) {
+        let mut objects: Vec<Object> = names_of(op).collect();
+        if let Op::SetAttr(set) = op {
+            objects.push(Object::Rights(set.ino));
+        }
+        objects.retain(|object| {
+            let comes = self.comes_with_a_reply(object, mount);
+            mount.copies.cache.holds(object) && !self.take(object, comes, mount)
+        });
+        self.tell(mount);
+        mount.copies.give_back(objects, mount.out);
+    }
+
     /// Notes that names have changed by a command of this mount. Their records are out of date: the kernel knows
     /// better, and may now know by one name what it knew by the other. A name that was recalled meanwhile goes back
     /// when the kernel has forgotten it.
@@ -85,7 +106,7 @@ impl Kernel {
         {
             rights.forget_records();
         }
-        let names: Vec<Object> = op.names().into_iter().map(|(dir, name)| Object::Entry(dir, name.clone())).collect();
+        let names: Vec<Object> = names_of(op).collect();
         let until = names.iter().filter_map(|name| self.known_until(name, mount.copies)).max();
         let Some(until) = until else { return };
         let found: Vec<Ino> = names.iter().filter_map(|name| mount.copies.cache.found_by(name)).collect();

@@ -35,7 +35,7 @@ pub(super) fn inode(kind: Kind, mode: u16) -> Inode {
     }
 }
 
-fn fact(object: Object, key: Key, value: Option<Value>) -> Fact {
+pub(super) fn fact(object: Object, key: Key, value: Option<Value>) -> Fact {
     Fact { object, record: Record::Value(key, value) }
 }
 
@@ -52,7 +52,7 @@ pub(super) fn name(text: &str) -> Name {
 }
 
 /// Facts that say that `text` in the root is the file, and who owns it.
-fn of_name(text: &str) -> Vec<Fact> {
+pub(super) fn of_name(text: &str) -> Vec<Fact> {
     let entry = Entry { ino: Ino(5), kind: Kind::File, cookie: Cookie(3) };
     let root = Value::Inode(inode(Kind::Directory, 0o755));
     let mut facts = vec![
@@ -68,7 +68,7 @@ pub(super) fn stat() -> Query {
     GetAttr { ino: Ino(5) }.into()
 }
 
-fn lookup(text: &str) -> Query {
+pub(super) fn lookup(text: &str) -> Query {
     Lookup { dir: Ino::ROOT, name: LookupName::Name(name(text)) }.into()
 }
 

@@ -1,7 +1,12 @@
 //! A soft mount whose cluster is silent.
 
+use super::copies::{fact, inode, lookup, name, of_name};
 use super::*;
 use crate::meta::locks::LockKind;
+use crate::meta::ops::SetAttr;
+use crate::meta::testing::SET_NOTHING;
+use crate::meta::{Key, Value};
+use crate::types::Object;
 
 const LASTS: u64 = 2_000_000;
 
@@ -86,4 +91,47 @@ fn one_call_that_is_slow_costs_the_others_nothing() {
     s.call(stat(6));
     assert_eq!(s.asked().len(), 1);
     assert_eq!(s.outcomes(), []);
+}
+
+/// The kernel would have learnt of the change from the call's answer.
+#[test]
+fn the_kernel_forgets_a_name_that_a_call_changes_after_its_timeout() {
+    let unlink = Op::from(Unlink { dir: Ino::ROOT, name: name("a") });
+    let chmod = Op::from(SetAttr { ino: Ino(5), mode: Some(0), ..SET_NOTHING });
+    for op in [unlink, chmod] {
+        let mut s = Script::leased(&lookup("a"));
+        assert!(s.learn(&lookup("a"), of_name("a")).entry > s.now + 50_000);
+        let call = s.call(Call::Do(op.clone()));
+        s.mount.give_up(call, Errno::ETIMEDOUT);
+        s.done(1);
+        s.wait(50_000);
+        let is_of_name = |what: &Forget| matches!(what, Forget::Name(_, a) | Forget::UsedName(_, a) if *a == name("a"));
+        assert!(s.forgets().iter().any(is_of_name), "{op:?}");
+    }
+}
+
+/// After a timeout, the kernel may get old attributes in place of the answer. It must not keep them.
+#[test]
+fn copies_that_need_the_callers_groups_cover_no_later_answer() {
+    let mut s = Script::leased(&lookup("a"));
+    let call = CallId(77);
+    s.give(Input::Call { id: call, cred: Cred { groups: None, ..Cred::ROOT }, call: Call::Ask(lookup("a")) });
+    let id = s.asked()[0];
+    s.says(ToMount::Answer { id, reply: Reply::NeedGroups, facts: of_name("a") });
+    assert!(!s.mount.calls.get(call).unwrap().under_copies);
+}
+
+/// If copies answered the mount's own question, nothing would be left to end the silence.
+#[test]
+fn a_mount_with_a_copy_of_the_root_asks_the_cluster_whether_it_answers() {
+    let root = GetAttr { ino: Ino::ROOT }.into();
+    let mut s = Script::leased(&root);
+    s.mount.hearing.patience = Patience { lasts: 400_000, soft: true };
+    s.learn(
+        &root,
+        vec![fact(Object::Whole(Ino::ROOT), Key::Inode(Ino::ROOT), Some(Value::Inode(inode(Kind::Directory, 0o755))))],
+    );
+    s.call(Call::Do(SetAttr { ino: Ino(5), ..SET_NOTHING }.into()));
+    s.wait(250_000);
+    assert_eq!(s.asked().len(), 1);
 }
