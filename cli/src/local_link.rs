@@ -9,6 +9,7 @@ use baton_fs_mount::{Client, Link, OnParts, OnPlaced};
 use baton_node::{MountConn, NodeHandle};
 use baton_proto::Summed;
 use bytes::Bytes;
+use std::cell::Cell;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -17,13 +18,17 @@ use tokio::runtime::Handle;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const STATUS_PATIENCE: Duration = Duration::from_millis(200);
 
+thread_local! {
+    /// Whether this is a node's thread. It brings the node's answers to the mount, and must never wait for a disk.
+    static IS_A_NODES: Cell<bool> = const { Cell::new(false) };
+}
+
 pub(crate) struct LocalLink {
     nodes: Vec<NodeHandle>,
     attached: Mutex<Option<(NodeId, MountConn)>>,
     bulk: Handle,
-    /// Whether to read slices on another thread. Answers come on the node's thread, which must not wait for the disk if
-    /// a mount reads much.
-    spares_node: bool,
+    /// Whether all reads of slices take turns with the others from the node's disk.
+    takes_turns: bool,
 }
 
 impl LocalLink {
@@ -36,8 +41,8 @@ impl LocalLink {
         LocalLink::begin(client, vec![node], bulk, true)
     }
 
-    fn begin(client: &Arc<Client>, nodes: Vec<NodeHandle>, bulk: Handle, spares_node: bool) -> Arc<LocalLink> {
-        let link = Arc::new(LocalLink { nodes, attached: Mutex::new(None), bulk: bulk.clone(), spares_node });
+    fn begin(client: &Arc<Client>, nodes: Vec<NodeHandle>, bulk: Handle, takes_turns: bool) -> Arc<LocalLink> {
+        let link = Arc::new(LocalLink { nodes, attached: Mutex::new(None), bulk: bulk.clone(), takes_turns });
         client.set_link(link.clone());
         let (link_there, client_there) = (Arc::downgrade(&link), Arc::downgrade(client));
         bulk.spawn(follow_leader(link_there, client_there));
@@ -47,6 +52,7 @@ impl LocalLink {
     fn attach(&self, client: &Arc<Client>, node: &NodeHandle) {
         let there = Arc::downgrade(client);
         let conn = node.attach(move |message| {
+            IS_A_NODES.set(true);
             if let Some(client) = there.upgrade() {
                 client.drive(Input::Node(message));
             }
@@ -129,7 +135,7 @@ impl Link for LocalLink {
         let here = || -> Result<Vec<Bytes>, SliceFault> {
             parts.iter().map(|part| slices.get_here(part).map(Summed::into_data)).collect()
         };
-        if !self.spares_node
+        if !(self.takes_turns || IS_A_NODES.get())
             && let Ok(here) = here()
         {
             return done(Ok(here));

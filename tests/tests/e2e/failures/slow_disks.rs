@@ -1,7 +1,7 @@
 //! A node's own disk does not answer: its mounts read from other nodes, and nobody writes more slowly for it.
 
 use baton_tests::harness::load::{assert_kept, contents, longest_gap, under_load};
-use baton_tests::harness::{Cluster, HangingDisk, Mount, eventually, folder, heavy_turn};
+use baton_tests::harness::{Cluster, HangingDisk, Mount, Up, eventually, folder, heavy_turn, sh};
 use std::time::{Duration, Instant};
 
 const SIZE: usize = 32 << 20;
@@ -63,4 +63,31 @@ fn data_that_a_nodes_own_disk_does_not_give_is_read_from_others() {
     cluster.assert_sound();
     // A deep check reads every node's own replicas.
     eventually("a deep check finds nothing", Duration::from_secs(30), || cluster.deep_check(&[]).ok());
+}
+
+/// In `baton up`, the leader's thread gives a mount the layout of a file, and the mount reads the slices next.
+#[test]
+fn a_read_that_hangs_in_baton_up_does_not_hold_up_the_leader() {
+    let _turn = heavy_turn();
+    let (disk, data) = (HangingDisk::new(), folder("data"));
+    // That disk cannot hold the nodes' sockets, so only their folders are on it.
+    sh(&data, &format!("for n in 1 2 3; do mkdir {0}/$n && ln -s {0}/$n node-$n; done", disk.path().display()));
+    let up = Up::start(&data, 2);
+    std::fs::write(up.dir(0).join("file"), contents(0, SIZE)).unwrap();
+    sh(up.dir(0), "sync file && mkdir load");
+    // Only the node's thread gives the copies that let the kernel cache a file, and only for a file that is quiet.
+    std::thread::sleep(Duration::from_secs(5));
+    sh(up.dir(1), "for i in 1 2 3; do stat file; done");
+    let term = || up.metrics().lines().find(|line| line.starts_with("baton_raft_term")).unwrap().to_owned();
+    let before = term();
+    std::thread::scope(|scope| {
+        let held = disk.hold();
+        let reader = scope.spawn(|| std::fs::read(up.dir(1).join("file")).unwrap());
+        let promised = under_load(&[up.dir(0).join("load")], || std::thread::sleep(Duration::from_secs(3)));
+        assert!(!reader.is_finished(), "the disk has answered");
+        drop(held);
+        assert!(reader.join().unwrap() == contents(0, SIZE), "other bytes");
+        assert_kept(&promised, &up.dir(1).join("load"));
+    });
+    assert_eq!(term(), before, "the nodes have elected another leader");
 }
