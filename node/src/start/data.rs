@@ -46,7 +46,6 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
         give_up_vote(&mut folder, config)?;
     }
     let (log, recovered, state) = settle(&mut folder, config, log, recovered, state)?;
-    let state = shrink_if_short(state, &Room::new(config.data.clone()))?;
     // An empty node could help to elect another empty one.
     if folder.take_vote_anyway() && recovered.last_index() > 0 {
         tracing::warn!("this node votes as its operator has asked, although it may lack acknowledged changes");
@@ -101,7 +100,7 @@ fn open_log_and_state(folder: &DataFolder) -> Result<(RaftLog, Recovered, State)
         return Err(error);
     }
     all_spoken(&recovered.entries, state.applied().index, SPEAKS).map_err(unspoken(folder.log()))?;
-    Ok((log, recovered, state))
+    Ok((log, recovered, shrink_if_short(state, &Room::new(folder.log()))?))
 }
 
 /// Makes sure that the log and the state go together.
