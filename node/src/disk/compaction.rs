@@ -9,7 +9,7 @@ use crate::storage::{State, StorageError};
 use baton_core::limits::DISK_RESERVE;
 
 /// A disk is short of room if less than this is free.
-pub(super) const ROOM_SHORT: u64 = 4 * DISK_RESERVE;
+const ROOM_SHORT: u64 = 4 * DISK_RESERVE;
 /// The least number of bytes that a compaction has to save.
 const WORTH_GETTING: u64 = 16 << 20;
 
@@ -29,8 +29,11 @@ impl Compaction {
             Compaction::NotDue
         } else if free >= copy + 2 * ROOM_MIN {
             Compaction::ByCopy
-        } else {
+        } else if free < ROOM_SHORT {
             Compaction::ByRestart
+        } else {
+            // A restart would not shrink the file yet.
+            Compaction::NotDue
         }
     }
 }
@@ -63,12 +66,13 @@ mod tests {
         for used in [10, 600, 20_000] {
             let (file, copy) = (10 * used, used * 3 / 2);
             let by_free_room =
-                [copy + 1_024, copy + 1_023, copy + 128, copy + 127].map(|free| in_mib(file, used, free));
+                [copy + 1_024, copy + 1_023, copy + 128, (copy + 127).min(1_023)].map(|free| in_mib(file, used, free));
             assert_eq!(
                 by_free_room,
                 [Compaction::NotDue, Compaction::ByCopy, Compaction::ByCopy, Compaction::ByRestart]
             );
             assert_eq!(in_mib(3 * used, used, copy + 128), Compaction::NotDue, "too little to gain");
         }
+        assert_eq!(in_mib(200_000, 20_000, 1_024), Compaction::NotDue, "the disk is not short of room yet");
     }
 }

@@ -1,6 +1,6 @@
 //! The thread that writes the state. Nothing waits for these writes.
 
-use super::compaction::{Compaction, ROOM_SHORT};
+use super::compaction::Compaction;
 use super::import::{NotTaken, Taken, import};
 use super::room::Room;
 use super::state_slot::{STATE_CACHE_BYTES, StateSlot};
@@ -189,7 +189,7 @@ impl StoreThread {
                 self.tell(Event::Input(Input::Checkpointed(applied.index)));
                 tracing::info!("compacted the state, which took {sizes}");
             }
-            Compaction::ByRestart if free < ROOM_SHORT && !self.has_asked_for_restart => {
+            Compaction::ByRestart if !self.has_asked_for_restart => {
                 self.has_asked_for_restart = true;
                 tracing::warn!(
                     "the state takes {sizes}, and there is no room for a copy. Restart this node to get the rest back"
