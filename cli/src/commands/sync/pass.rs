@@ -95,8 +95,10 @@ impl<S: Sides> Pass<'_, S> {
 /// point would seem removed when the disk is back.
 fn on_its_disk(sides: &impl Sides, step: &Step, states: &States, may_grow: bool) -> Outcome<Done> {
     let done = sides.carry_out(step, states, may_grow)?;
-    let disk = states.mount_point_above(step.to().unwrap_or(step.path())).filter(|_| step.on() == Some(Side::Here));
-    let Some((path, disk)) = disk else { return Ok(done) };
+    if step.on() != Some(Side::Here) {
+        return Ok(done);
+    }
+    let Some((path, disk)) = states.mount_point_above(step.to().unwrap_or(step.path())) else { return Ok(done) };
     let is_there = sides.on(Side::Here).look(path)?.is_some_and(|now| now.id == disk.id);
     Ok(if is_there { done } else { Err(Overtaken) })
 }
