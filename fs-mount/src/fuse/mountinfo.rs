@@ -12,6 +12,8 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+const MOUNTINFO: &str = "/proc/self/mountinfo";
+
 /// A line of /proc/self/mountinfo.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mount {
@@ -48,7 +50,7 @@ fn mounts(mountinfo: &[u8]) -> impl Iterator<Item = Mount> {
 
 /// Returns the topmost mount at a path.
 pub(super) fn mount_at(path: &Path) -> Option<Mount> {
-    mounted_at(&std::fs::read("/proc/self/mountinfo").unwrap_or_default(), path)
+    mounted_at(&std::fs::read(MOUNTINFO).unwrap_or_default(), path)
 }
 
 fn mounted_at(mountinfo: &[u8], path: &Path) -> Option<Mount> {
@@ -64,7 +66,7 @@ pub struct MountWatch {
 
 impl MountWatch {
     pub fn new() -> io::Result<MountWatch> {
-        Ok(MountWatch { list: File::open("/proc/self/mountinfo")?, known: all_mount_points()? })
+        Ok(MountWatch { list: File::open(MOUNTINFO)?, known: all_mount_points()? })
     }
 
     /// Returns the paths at which a mount may have come or gone since the last call. After any change, these are all
@@ -80,7 +82,7 @@ impl MountWatch {
 }
 
 fn all_mount_points() -> io::Result<HashSet<PathBuf>> {
-    Ok(mounts(&std::fs::read("/proc/self/mountinfo")?).map(|mount| mount.at.into()).collect())
+    Ok(mounts(&std::fs::read(MOUNTINFO)?).map(|mount| mount.at.into()).collect())
 }
 
 /// A file on a Baton mount.
@@ -103,7 +105,7 @@ pub struct MountPoint {
 
 /// Returns all Baton mounts of this computer, the newest first.
 pub fn mount_points() -> Vec<MountPoint> {
-    let text = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let text = std::fs::read(MOUNTINFO).unwrap_or_default();
     let ours = mounts(&text).filter(|mount| mount.is_ours());
     let point = |mount: Mount| {
         let Source { addresses, folder } = Source::parse(&mount.source);
@@ -119,7 +121,7 @@ pub fn mount_points() -> Vec<MountPoint> {
 pub fn mounted_file(path: &Path) -> io::Result<Option<MountedFile>> {
     let found = std::fs::symlink_metadata(path)?;
     let device = format!("{}:{}", rustix::fs::major(found.dev()), rustix::fs::minor(found.dev()));
-    let text = std::fs::read("/proc/self/mountinfo")?;
+    let text = std::fs::read(MOUNTINFO)?;
     let mount = mounts(&text).find(|mount| mount.device == device && mount.is_ours());
     Ok(mount.map(|mount| MountedFile { ino: found.ino(), source: Source::parse(&mount.source).addresses }))
 }
