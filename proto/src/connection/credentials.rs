@@ -96,19 +96,57 @@ impl Credentials {
         }
     }
 
-    /// Records the keys that a node has named on a TLS connection. So a guest follows a change of the secret.
+    /// Records the keys that a node has named on a TLS connection. So a guest follows a change of the secret. A
+    /// holder of the secret reads its file again then, so that it stops trusting a retired one.
     pub fn learn(&self, cluster: Vec<PublicKey>) -> Result<(), KeyError> {
         let known = self.cluster();
-        let Some(file) = self.file().filter(|file| file.is_guests) else { return Ok(()) };
-        // A node that has only the older of two keys has not been restarted yet.
-        if matches!(cluster.len(), 1 | 2) && !known.starts_with(&cluster) {
+        // A node that has not been restarted yet names only the older of two keys, or still names a retired one.
+        let is_news = matches!(cluster.len(), 1 | 2) && !known.starts_with(&cluster) && !cluster.ends_with(&known);
+        let Some(file) = self.file().filter(|_| is_news) else { return Ok(()) };
+        if file.is_guests {
             let mut key = GuestKey::read(&file.path)?;
             if key.cluster == known {
                 key.cluster = cluster;
                 key.write(&file.path)?;
             }
-            self.reload();
         }
+        self.reload();
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::keys::Invitation;
+
+    fn keys_of(secret: &Secret) -> Vec<PublicKey> {
+        secret.pairs().iter().map(|pair| pair.public).collect()
+    }
+
+    #[test]
+    fn an_operators_mount_stops_trusting_a_retired_secret() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, both) = (folder.path().join("secret"), Secret::random().with_next().unwrap());
+        both.write(&path).unwrap();
+        let me = Credentials::secret(&path).unwrap();
+        let newer = both.only_next().unwrap();
+        newer.write(&path).unwrap();
+        me.learn(keys_of(&newer)).unwrap();
+        assert_eq!(me.cluster(), keys_of(&newer));
+    }
+
+    #[test]
+    fn a_guest_follows_a_change_of_the_secret_and_never_goes_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let [old, new] = keys_of(&Secret::random().with_next().unwrap())[..] else { panic!("two keys") };
+        let path = folder.path().join("key");
+        GuestKey::new(&Invitation { cluster: old, ticket: Invitation::random_ticket() }).write(&path).unwrap();
+        let me = Credentials::guest(&path).unwrap();
+        let (both, only_new) = (vec![old, new], vec![new]);
+        for (named, trusted) in [(&both, &both), (&vec![old], &both), (&only_new, &only_new), (&both, &only_new)] {
+            me.learn(named.clone()).unwrap();
+            assert_eq!(&Credentials::guest(&path).unwrap().cluster(), trusted);
+        }
     }
 }
