@@ -2,7 +2,7 @@
 
 use baton_tests::harness::{
     Cluster, Place, catch, copy_program, eventually, eventually_ok, folder, is_root, number_from_env, secret_of, sh,
-    sized,
+    sized, without_late_replicas,
 };
 use serde_json::Value;
 use std::sync::OnceLock;
@@ -207,7 +207,7 @@ fn few_jobs_run_at_once_the_others_wait_and_one_that_is_cancelled_makes_room() {
 fn a_job_goes_to_a_node_that_has_the_bytes_and_these_stay_there() {
     let mut cluster = without_the_fourth(&[]);
     let place = place(&cluster, "near");
-    place.sh("head -c 30000000 /dev/urandom > film; baton put film $T");
+    without_late_replicas(&cluster, || place.sh("head -c 30000000 /dev/urandom > film; baton put film $T"));
     cluster.restart(4);
     cluster.wait_caught_up_in_log(4, Duration::from_secs(60));
     let before: Vec<u64> = cluster.ids().iter().map(|id| cluster.metric(*id, FETCHED)).collect();
@@ -226,7 +226,7 @@ fn d6_jobs_go_to_the_servers_that_are_there_for_them() {
     // The first three keep files and carry out nothing, and only they have the bytes.
     let mut cluster = without_the_fourth(&["--serve", "files"]);
     let place = place(&cluster, "d6");
-    place.sh("head -c 3000000 /dev/urandom > film; baton put film $T");
+    without_late_replicas(&cluster, || place.sh("head -c 3000000 /dev/urandom > film; baton put film $T"));
     cluster.restart(4);
     cluster.wait_caught_up_in_log(4, Duration::from_secs(60));
     let before = cluster.metric(4, FETCHED);

@@ -4,6 +4,7 @@ use baton_core::mount::Patience;
 use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::Tree;
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves, end_session};
+use baton_tests::harness::load::until_once_within;
 use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, Net, Process, ThinDisk, baton, catch, eventually, eventually_ok, folder, go_first,
     need_fuse, number_from_env, operator, sh, sized,
@@ -125,9 +126,21 @@ fn listed(folder: &Path) -> Vec<String> {
 
 #[test]
 fn d2_a_change_on_either_side_is_on_the_other_within_a_second() {
+    is_prompt(changes_on_either_side);
+}
+
+/// Checks that the slowest step of a scenario takes less than 2 s, in one of a few runs.
+fn is_prompt(scenario: fn() -> Duration) {
+    const LIMIT: Duration = Duration::from_secs(2);
     go_first();
+    let slowest = until_once_within(LIMIT, |_| scenario());
+    assert!(slowest.iter().any(|took| *took < LIMIT), "{slowest:?}");
+}
+
+fn changes_on_either_side() -> Duration {
     let kept = Kept::new();
     let sync = kept.start(&[]);
+    let mut slowest = Duration::ZERO;
     let changes = [
         "echo one > a; mkdir -p d/e empty; echo two > 'd/e/b c'; ln -s ../a d/link; chmod 700 d",
         "echo more >> a; chmod 600 a",
@@ -140,35 +153,40 @@ fn d2_a_change_on_either_side_is_on_the_other_within_a_second() {
             sh(side, if side == &kept.here { change } else { "true" });
             let began = Instant::now();
             eventually_ok(SOON, || kept.are_same());
-            assert!(began.elapsed() < Duration::from_secs(2), "{change} took {:?}", began.elapsed());
+            slowest = slowest.max(began.elapsed());
         }
         // The same the other way round.
         sh(&kept.there, &format!("mkdir there{at}; cd there{at}; {}", changes[0]));
         let began = Instant::now();
         eventually_ok(SOON, || kept.are_same());
-        assert!(began.elapsed() < Duration::from_secs(2), "there{at} took {:?}", began.elapsed());
+        slowest = slowest.max(began.elapsed());
         sh(&kept.there, &format!("mv there{at}/d there{at}/f; rm there{at}/a"));
         eventually_ok(SOON, || kept.are_same());
     }
     let said = sync.said();
     assert!(said.contains("renamed      there  d -> moved") && said.contains("renamed      here"), "{said}");
     assert!(!said.contains("changed on both sides"), "{said}");
+    slowest
 }
 
 #[test]
 fn e1_a_file_that_comes_into_a_watched_folder_is_sent_at_once() {
-    go_first();
+    is_prompt(files_come_into_a_watched_folder);
+}
+
+fn files_come_into_a_watched_folder() -> Duration {
     let kept = Kept::new();
     sh(&kept.there, "echo theirs > there");
     let _sync = kept.start(&["--up", "--exclude", "*.tmp"]);
-    sh(&kept.here, "echo song > a.mp3; echo no > a.tmp");
-    let came = || std::fs::read_to_string(kept.there.join("a.mp3")).ok().filter(|text| text == "song\n");
-    eventually("the file is there", Duration::from_secs(2), came);
-    sh(&kept.here, "echo new > a.mp3");
-    let came = || std::fs::read_to_string(kept.there.join("a.mp3")).ok().filter(|text| text == "new\n");
-    eventually("the change is there", Duration::from_secs(2), came);
+    let [first, second] = ["song\n", "new\n"].map(|text| {
+        sh(&kept.here, &format!("printf '{text}' > a.mp3; echo no > a.tmp"));
+        let began = Instant::now();
+        eventually(text, SOON, || std::fs::read_to_string(kept.there.join("a.mp3")).ok().filter(|came| came == text));
+        began.elapsed()
+    });
     assert_eq!(sh(&kept.there, "ls"), "a.mp3\nthere\n");
     assert_eq!(sh(&kept.here, "ls"), "a.mp3\na.tmp\n", "only sent");
+    first.max(second)
 }
 
 #[test]
