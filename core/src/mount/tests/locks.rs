@@ -17,6 +17,18 @@ impl Script {
         }
     }
 
+    /// Returns a mount, and a call that still waits for a lock after another thread has closed the file.
+    fn waiting_after_a_close() -> (Script, CallId) {
+        let mut s = Script::connected();
+        s.open();
+        let waits = s.call(lock(1, true));
+        s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
+        s.call(closes(1));
+        s.done(2);
+        s.out.clear();
+        (s, waits)
+    }
+
     fn commands(&mut self) -> Vec<Op> {
         let commands = |m| if let ToNode::Commands(commands) = m { commands } else { Vec::new() };
         self.told().into_iter().flat_map(commands).map(|c| c.op).collect()
@@ -61,14 +73,7 @@ fn a_call_that_times_out_before_its_place_in_the_queue_is_certain_takes_it_back(
 
 #[test]
 fn a_lock_that_came_after_another_thread_closed_the_file_ends_with_the_next_close() {
-    let mut s = Script::connected();
-    s.open();
-    let waits = s.call(lock(1, true));
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
-    s.out.clear();
-    s.call(closes(1));
-    s.done(2);
-    s.out.clear();
+    let (mut s, waits) = Script::waiting_after_a_close();
     s.says(ToMount::LockCame { ticket: waits.0 });
     let asked = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
     let id = s.told().into_iter().find_map(asked).unwrap();
@@ -420,12 +425,7 @@ fn an_unsent_release_stays_ahead_of_the_next_lock_in_a_new_session() {
 /// In a new session, the cancellation would find no request. That means "granted" in the session of the request.
 #[test]
 fn an_interrupted_wait_does_not_succeed_in_a_new_session() {
-    let mut s = Script::connected();
-    s.open();
-    let waits = s.call(lock(1, true));
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
-    s.call(closes(1));
-    s.done(2);
+    let (mut s, waits) = Script::waiting_after_a_close();
     (0..SESSION_WINDOW).for_each(|_| _ = s.unlink());
     s.give(Input::Interrupt { call: waits });
     s.gone(1);

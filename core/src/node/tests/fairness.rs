@@ -39,7 +39,7 @@ impl Cluster {
         self.settle();
     }
 
-    fn hold_all_disks(&mut self) {
+    pub(super) fn hold_all_disks(&mut self) {
         self.held_disks = self.peers.keys().copied().collect();
     }
 

@@ -33,7 +33,7 @@ impl Cluster {
 
     /// Sends commands while no disk finishes a write, and then lets the disks go on.
     fn floods(&mut self, node: NodeId, commands: impl Iterator<Item = Command>) {
-        self.held_disks = self.peers.keys().copied().collect();
+        self.hold_all_disks();
         commands.for_each(|command| self.says_at(node, HOSTILE, ToNode::Commands(vec![command])));
         std::mem::take(&mut self.held_disks).into_iter().for_each(|id| self.finish_disk(id));
         self.pass(500_000);
@@ -118,7 +118,7 @@ fn a_users_waiting_questions_are_bounded_in_bytes_and_leave_room_for_others() {
 fn greetings_and_goodbyes_do_not_pile_up_at_the_leader() {
     let (mut cluster, leader) = cluster_and_node(true);
     cluster.attach_user(leader, HOSTILE);
-    cluster.held_disks = cluster.peers.keys().copied().collect();
+    cluster.hold_all_disks();
     // The log takes this many items before any has to wait.
     let flood = 2 * AHEAD_COMMANDS_MAX as u64;
     let inbox = &mut cluster.peers.get_mut(&leader).unwrap().inbox;
