@@ -68,12 +68,17 @@ impl Hearing {
         asks
     }
 
+    /// Whether the mount is soft, and the time of this call is over.
+    pub(super) fn is_over(&self, running: &Running, now: u64) -> bool {
+        self.patience.soft && now.saturating_sub(running.began) >= self.patience.lasts
+    }
+
     /// Returns the programs' calls that are to be logged now, or to fail.
     pub(super) fn due(&self, calls: &Calls, now: u64) -> Vec<CallId> {
         let patience = self.patience;
         let is_due = |running: &Running| {
             let waited = now.saturating_sub(running.began);
-            let over = patience.soft && waited >= patience.lasts && !running.gave_up;
+            let over = self.is_over(running, now) && !running.gave_up;
             over || waited >= WORTH_TELLING_US && running.told_at.is_none_or(|told| now >= told + patience.lasts)
         };
         calls.iter().filter(|(id, running)| is_a_programs(*id) && is_due(running)).map(|(id, _)| id).collect()
@@ -82,7 +87,7 @@ impl Hearing {
     /// Returns the words for the log about a slow call, and decides whether the call gives up.
     pub(super) fn lose_patience(&mut self, running: &mut Running, is_up: bool, now: u64) -> Slow {
         let since = now.saturating_sub(running.began);
-        let gives_up = self.patience.soft && since >= self.patience.lasts;
+        let gives_up = self.is_over(running, now);
         let waits_for = match &running.want {
             _ if !is_up => "a node that can be reached".into(),
             Some(Want::Grant { .. }) => a_lock(running.in_the_way.as_ref().map(|(what, at)| (what, now - at))),

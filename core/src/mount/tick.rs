@@ -45,6 +45,10 @@ impl MountMachine {
 
     /// Logs that a call is slow. On a soft mount the call fails when its time is over.
     fn lose_patience(&mut self, id: CallId) {
+        let is_over = self.calls.get(id).is_some_and(|running| self.hearing.is_over(running, self.now));
+        if is_over && !self.with_kernel(|kernel, mount| kernel.lets_time_out(id, mount)) {
+            return;
+        }
         let Some(running) = self.calls.get_mut(id) else { return };
         let slow = self.hearing.lose_patience(running, self.session.is_up(), self.now);
         let (gives_up, waits_for_grant) = (slow.gives_up, running.waits_for_grant());

@@ -222,14 +222,14 @@ impl Copies {
         self.messages.is_answered(said);
     }
 
-    /// Takes the facts that came with the answer to a message of this mount, but none about objects that are leaving.
+    /// Takes the facts that came with the answer to a message of this mount, but none about refused objects.
     /// Returns whether they can be believed.
-    pub(super) fn take(&mut self, said: u64, facts: Vec<Fact>, is_leaving: impl Fn(&Object) -> bool, now: u64) -> bool {
+    pub(super) fn take(&mut self, said: u64, facts: Vec<Fact>, is_refused: impl Fn(&Object) -> bool, now: u64) -> bool {
         if !self.messages.is_answered(said) || !self.lease.is_valid(now) {
             return false;
         }
         let room = self.room_of_listing();
-        let is_wanted = |object: &Object| !is_leaving(object) && !self.messages.are_giving_back(object);
+        let is_wanted = |object: &Object| !is_refused(object) && !self.messages.are_giving_back(object);
         facts.into_iter().for_each(|fact| self.cache.take(fact, is_wanted, room, now));
         true
     }

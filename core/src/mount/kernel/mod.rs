@@ -70,13 +70,16 @@ pub(super) struct Kernel {
     listings: Listings,
     /// The objects that this mount itself changed a moment ago, and when the last reply came.
     changed: BTreeMap<Ino, u64>,
+    /// The objects that a command under way changes although its call has timed out, each with the last such call.
+    in_doubt: BTreeMap<Object, CallId>,
     swept: u64,
 }
 
 impl Kernel {
     /// Takes the facts that came with the answer to a message of this mount. Returns whether they can be believed.
     pub(super) fn take_facts(&self, said: u64, facts: Vec<Fact>, mount: &mut Context<'_>) -> bool {
-        mount.copies.take(said, facts, |object| self.leaving.contains_key(object), mount.now)
+        let is_refused = |object: &Object| self.leaving.contains_key(object) || self.in_doubt.contains_key(object);
+        mount.copies.take(said, facts, is_refused, mount.now)
     }
 
     /// Whether something is to be done soon, so that the shell should tick faster.
@@ -291,24 +294,29 @@ impl Kernel {
         self.give_back_rights(mount);
     }
 
-    /// Now and then, gives back copies that nobody used for a while: at once if the kernel knows nothing of them, else
-    /// when it has forgotten them.
+    /// Now and then, gives back copies that nobody used for a while.
     pub(super) fn sweep(&mut self, mount: &mut Context<'_>) {
         if mount.now < self.swept + if mount.copies.is_nearly_full() { SWEEP_FULL_US } else { SWEEP_US } {
             return;
         }
         self.swept = mount.now;
         self.changed.retain(|_, at| *at + QUIET_US > mount.now);
+        self.in_doubt.retain(|_, call| mount.commands.of(*call).is_some());
         self.listings.sweep(mount.now);
         self.pages.tick_mapped(mount.now);
         self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
         let open = mount.programs.handles.showing_pages();
         let in_use =
             |object: &Object| matches!(object, Object::Whole(ino) if open.contains(ino) && self.pages.has(*ino));
-        let mut unused = mount.copies.unused(in_use, mount.now);
-        unused.retain(|object| !self.take(object, 0, mount));
+        let unused = mount.copies.unused(in_use, mount.now);
+        self.give_back(unused, mount);
+    }
+
+    /// Gives back copies: at once if the kernel knows nothing of them, else when it has forgotten them.
+    fn give_back(&mut self, mut objects: Vec<Object>, mount: &mut Context<'_>) {
+        objects.retain(|object| !self.take(object, 0, mount));
         self.tell(mount);
-        mount.copies.give_back(unused, mount.out);
+        mount.copies.give_back(objects, mount.out);
     }
 
     /// Drops all copies: the lease is over, or the stream to the node is new and nothing was given out on it yet.

@@ -10,10 +10,12 @@
 //!               --> node: GaveBack(d), Command, ... Copies(d, d/new, new), Reply --> kernel
 //! ```
 //! Copies of the names and the rights that a command changes stay with its mount: the kernel learns the new ones with
-//! the reply. If the call has timed out by then, the kernel is told to forget them.
+//! the reply. A call that times out gets no reply. So the kernel has to forget these objects before the call fails, and
+//! the mount takes no copies of them until the command is answered.
 
 use super::{Context, Kernel, owners};
 use crate::meta::{Memory, Op};
+use crate::mount::call::CallId;
 use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::mount::session::Sent;
@@ -65,9 +67,8 @@ impl Kernel {
 
     /// Notes that a command of this mount has its reply, and takes the copies that came with the reply.
     pub(crate) fn changed(&mut self, sent: &Sent, mount: &mut Context<'_>) {
-        match mount.programs.calls.get(sent.call) {
-            Some(_) => self.names_changed(sent.command.op.plain(), mount),
-            None => self.changed_unseen(sent.command.op.plain(), mount),
+        if mount.programs.calls.get(sent.call).is_some() {
+            self.names_changed(sent.command.op.plain(), mount);
         }
         let left = mount.copies.left_by(sent.command.number);
         let touched = sent.command.op.touches(&Memory::default()).unwrap_or_default();
@@ -83,18 +84,16 @@ impl Kernel {
         }
     }
 
-    /// Has the kernel forget the names and rights that a command has changed after its call had failed.
-    fn changed_unseen(&mut self, op: &Op, mount: &mut Context<'_>) {
-        let mut objects: Vec<Object> = names_of(op).collect();
-        if let Op::SetAttr(set) = op {
-            objects.push(Object::Rights(set.ino));
-        }
-        objects.retain(|object| {
-            let comes = self.comes_with_a_reply(object, mount);
-            mount.copies.cache.holds(object) && !self.take(object, comes, mount)
-        });
-        self.tell(mount);
-        mount.copies.give_back(objects, mount.out);
+    /// Drops the copies of the names and rights that the command of a call changes. Returns whether the kernel has
+    /// forgotten them, so that the call may time out.
+    pub(crate) fn lets_time_out(&mut self, id: CallId, mount: &mut Context<'_>) -> bool {
+        let Some(op) = mount.commands.of(id).map(Op::plain) else { return true };
+        let rights = if let Op::SetAttr(set) = op { Some(Object::Rights(set.ino)) } else { None };
+        let objects: Vec<Object> = names_of(op).chain(rights).collect();
+        let held = objects.iter().filter(|object| mount.copies.cache.holds(object)).cloned().collect();
+        self.give_back(held, mount);
+        self.in_doubt.extend(objects.iter().map(|object| (object.clone(), id)));
+        !objects.iter().any(|object| self.leaving.contains_key(object))
     }
 
     /// Notes that names have changed by a command of this mount. Their records are out of date: the kernel knows

@@ -51,6 +51,11 @@ impl Commands {
         self.unanswered.values().map(|sent| &sent.command.op)
     }
 
+    /// Returns the operation that is under way for a call.
+    pub(crate) fn of(&self, call: CallId) -> Option<&Op> {
+        self.unanswered.values().find(|sent| sent.call == call).map(|sent| &sent.command.op)
+    }
+
     /// Gives a command its number, and returns it to be sent.
     pub(super) fn send(
         &mut self,

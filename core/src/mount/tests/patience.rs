@@ -95,18 +95,22 @@ fn one_call_that_is_slow_costs_the_others_nothing() {
 
 /// The kernel would have learnt of the change from the call's answer.
 #[test]
-fn the_kernel_forgets_a_name_that_a_call_changes_after_its_timeout() {
+fn nobody_here_knows_the_names_and_rights_that_a_call_may_change_after_its_timeout() {
     let unlink = Op::from(Unlink { dir: Ino::ROOT, name: name("a") });
     let chmod = Op::from(SetAttr { ino: Ino(5), mode: Some(0), ..SET_NOTHING });
     for op in [unlink, chmod] {
         let mut s = Script::leased(&lookup("a"));
         assert!(s.learn(&lookup("a"), of_name("a")).entry > s.now + 50_000);
+        s.mount.hearing.patience = Patience { lasts: 10_000, soft: true };
         let call = s.call(Call::Do(op.clone()));
-        s.mount.give_up(call, Errno::ETIMEDOUT);
-        s.done(1);
         s.wait(50_000);
-        let is_of_name = |what: &Forget| matches!(what, Forget::Name(_, a) | Forget::UsedName(_, a) if *a == name("a"));
-        assert!(s.forgets().iter().any(is_of_name), "{op:?}");
+        assert!(s.mount.calls.get(call).is_some(), "{op:?} fails while the kernel knows the name");
+        while s.mount.calls.get(call).is_some() {
+            s.wait(50_000);
+        }
+        s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: false });
+        s.out.clear();
+        assert_eq!(s.learn(&lookup("a"), of_name("a")).entry, 0, "{op:?} is still under way");
     }
 }
 
