@@ -9,7 +9,7 @@ use crate::types::services;
 use crate::v1::{self, to_peer};
 use crate::{FORMAT_OLDEST, FORMAT_VERSION};
 use baton_core::node::PARCEL_MAX;
-use baton_core::protocol::{Parcel, Seat, Speaks, ToPeer, TreeId, Walked, WhyOver};
+use baton_core::protocol::{Parcel, Roster, Seat, Speaks, ToPeer, TreeId, Walked, WhyOver};
 use baton_core::token::{self, Grant, Mode, Say};
 use baton_core::types::{ClusterId, Fetching, NodeId, SessionId, Space};
 use std::collections::BTreeMap;
@@ -87,6 +87,7 @@ messages! {
     PeerHello = v1::PeerHello { cluster, node, wire_version, wire_oldest, address, in_force, incarnation, asks } if is_a_greeting;
     PeerRefusal = v1::PeerRefusal { reason, detail };
     SnapshotRequest = v1::SnapshotRequest { cluster, node, index };
+    Roster = to_peer::Roster { voters, learners, next };
     Space = v1::Space { total, free };
     TreeId = to_peer::View { term, number };
 }
@@ -202,12 +203,13 @@ impl From<ToPeer> for v1::ToPeer {
         use to_peer::Is;
         let is = match message {
             ToPeer::Raft(raft) => Is::Raft((*raft).into()),
-            ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked } => {
-                Is::Joining(to_peer::Joining { fresh, member, reply, last, incarnation, term, asked })
+            ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster } => {
+                let roster = roster.into_wire();
+                Is::Joining(to_peer::Joining { fresh, member, reply, last, incarnation, term, asked, roster })
             }
             ToPeer::Beat { term, sent } => Is::Beat(to_peer::Clock { term, sent, ..to_peer::Clock::default() }),
-            ToPeer::Promise { term, sent, incarnation, hangs, speaks } => {
-                Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks })
+            ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up } => {
+                Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up })
             }
             ToPeer::Replicated { slice, instead_of, incarnation } => Is::Copied(to_peer::Copied {
                 slice: slice.into_wire(),
@@ -296,8 +298,9 @@ impl TryFrom<v1::ToPeer> for ToPeer {
         use to_peer::Is;
         Ok(match message.is.ok_or(Why::Missing.at(""))? {
             Is::Raft(raft) => ToPeer::Raft(Box::new(need(Some(raft), "raft")?)),
-            Is::Joining(to_peer::Joining { fresh, member, reply, last, incarnation, term, asked }) => {
-                ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked }
+            Is::Joining(to_peer::Joining { fresh, member, reply, last, incarnation, term, asked, roster }) => {
+                let roster = need(roster, "joining.roster")?;
+                ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster }
             }
             Is::Copied(to_peer::Copied { slice, instead_of, incarnation }) => ToPeer::Replicated {
                 slice: need(slice, "copied.slice")?,
@@ -310,8 +313,8 @@ impl TryFrom<v1::ToPeer> for ToPeer {
                 ToPeer::Spaces(spaces.into_iter().map(one).collect::<Result<_, BadMessage>>()?)
             }
             Is::Beat(clock) => ToPeer::Beat { term: clock.term, sent: clock.sent },
-            Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks }) => {
-                ToPeer::Promise { term, sent, incarnation, hangs, speaks }
+            Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up }) => {
+                ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up }
             }
             Is::Commands(commands) => ToPeer::Commands(read_commands(commands)?),
             Is::Held(held) => ToPeer::Admitted {

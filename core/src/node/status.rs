@@ -23,7 +23,7 @@ pub struct Status {
     pub member: bool,
     /// A write of the log has been under way on this node's disk for too long.
     pub disk_hangs: bool,
-    /// Nodes that a new cluster still waits for.
+    /// The nodes that this one has to hear from before it takes part.
     pub waiting_for: Vec<NodeId>,
     pub peers: Vec<PeerStatus>,
     pub sessions: Vec<SessionStatus>,

@@ -17,6 +17,7 @@ mod revocations;
 mod sessions;
 mod tokens;
 mod versions;
+mod votes;
 
 use super::*;
 use crate::limits::EXTENTS_AT_ONCE;

@@ -3,7 +3,7 @@
 use crate::meta::Query;
 use crate::session::{Command, Reply};
 use crate::token::Message;
-use crate::types::{AccessOrder, Cred, Fetching, Ino, NodeId, Principal, Services, SessionId, SliceId, Space};
+use crate::types::{AccessOrder, Cred, Fetching, Ino, Members, NodeId, Principal, Services, SessionId, SliceId, Space};
 use std::collections::BTreeMap;
 
 /// Identifies a tree of the nodes: the leader's term, and the tree's number among that leader's trees.
@@ -55,6 +55,24 @@ pub struct Walked {
     pub fetching: Fetching,
 }
 
+/// The numbers in a committed list of nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Roster {
+    pub voters: Vec<NodeId>,
+    pub learners: Vec<NodeId>,
+    pub next: NodeId,
+}
+
+impl Roster {
+    pub(crate) fn of(members: &Members) -> Roster {
+        Roster { voters: members.voters(), learners: members.learners(), next: members.next }
+    }
+
+    pub(crate) fn was_removed(&self, node: NodeId) -> bool {
+        node < self.next && !self.voters.contains(&node) && !self.learners.contains(&node)
+    }
+}
+
 /// A message between two nodes. Messages may be lost, repeated and reordered.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ToPeer {
@@ -72,6 +90,8 @@ pub enum ToPeer {
         term: u64,
         /// In a reply, the incarnation of the node that sent the greeting.
         asked: u64,
+        /// In a reply, the nodes in the sender's state.
+        roster: Option<Roster>,
     },
     /// To the followers, with every heartbeat: the leader's clock when it was sent.
     Beat {
@@ -89,6 +109,8 @@ pub enum ToPeer {
         hangs: bool,
         /// The newest version that the sender speaks.
         speaks: u32,
+        /// The sender does not vote yet, whatever the list of nodes says.
+        catches_up: bool,
     },
     /// From a node that led in this term and has stopped. All leases that the node gave out end within `lasts`
     /// microseconds. From then on, no promise to the node counts.

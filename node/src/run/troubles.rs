@@ -27,7 +27,8 @@ pub(crate) fn troubles_of(status: &Status) -> Vec<String> {
     if !status.waiting_for.is_empty() {
         let names: Vec<String> = status.waiting_for.iter().map(ToString::to_string).collect();
         lines.push(format!(
-            "waiting to hear from node {}: a new cluster begins when all its nodes run",
+            "waiting to hear from node {}: a new cluster begins when all its nodes run, and a node that has lost its disk \
+             needs all other voters, or their removal",
             names.join(", ")
         ));
     } else if status.disk_hangs {

@@ -73,8 +73,11 @@ impl Consensus {
         if message.from != from.0
             || message.to != self.config.id.0
             || message.term == 0 && message.get_msg_type() == MessageType::MsgAppend
-            || !self.knows_its_terms()
         {
+            return false;
+        }
+        if !self.knows_its_terms() {
+            self.greet_stranger(from, applied, out);
             return false;
         }
         match message.get_msg_type() {
@@ -141,7 +144,7 @@ impl Consensus {
         self.leaders.heard(now);
         self.raw.raft.election_elapsed = 0;
         let (incarnation, hangs, speaks) = (self.config.seed, self.disk_hangs(now), self.config.speaks.newest);
-        out.send(from, ToPeer::Promise { term, sent, incarnation, hangs, speaks });
+        out.send(from, ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up: !self.join.votes() });
         true
     }
 
@@ -253,6 +256,11 @@ impl Consensus {
     /// Returns the incarnation of a node, if it was heard from recently and its disk works.
     pub(in crate::node) fn incarnation_of(&self, node: NodeId, now: u64) -> Option<u64> {
         self.said_lately(node, now).filter(|promised| !promised.hangs).map(|promised| promised.incarnation)
+    }
+
+    /// Whether a node was heard from recently, its disk works, and it would answer a request for its vote.
+    pub(in crate::node) fn can_vote(&self, node: NodeId, now: u64) -> bool {
+        self.said_lately(node, now).is_some_and(|promised| !promised.hangs && !promised.catches_up)
     }
 
     fn said_lately(&self, node: NodeId, now: u64) -> Option<Promised> {

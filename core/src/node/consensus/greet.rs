@@ -3,17 +3,21 @@
 
 use super::{Consensus, Hello, Outbox};
 use crate::node::io::Output;
-use crate::protocol::ToPeer;
+use crate::protocol::{Roster, ToPeer};
 use crate::types::NodeId;
 use raft::eraftpb::Message;
+use std::collections::BTreeSet;
 
 const ASK_EVERY_US: u64 = 1_000_000;
 
 impl Consensus {
-    /// Returns the nodes that a new cluster still waits for.
+    /// Returns the nodes that this node has to hear from before it takes part.
     pub(in crate::node) fn waiting_for(&self) -> Vec<NodeId> {
         if self.join.member || self.leader.is_some() {
             return Vec::new();
+        }
+        if !self.join.rosters.is_empty() {
+            return self.unheard_voters().into_iter().collect();
         }
         self.others().into_iter().filter(|node| !self.join.peers.contains_key(node)).collect()
     }
@@ -27,10 +31,19 @@ impl Consensus {
             return;
         }
         self.join.ask_at = now + ASK_EVERY_US;
-        for to in self.others() {
+        let mut greeted = self.unheard_voters();
+        greeted.extend(self.others());
+        for to in greeted {
             self.say_hello(to, None, applied, out);
         }
         self.settle_join(applied, out);
+    }
+
+    /// Asks a node that is not on this node's list. It may be the only way to a newer list.
+    pub(super) fn greet_stranger(&self, node: NodeId, applied: u64, out: &mut Outbox) {
+        if !self.members.nodes.contains_key(&node) {
+            self.say_hello(node, None, applied, out);
+        }
     }
 
     /// Lets this node vote, now that its disk has recorded that.
@@ -38,21 +51,35 @@ impl Consensus {
         self.join.recorded();
     }
 
+    /// Whether this node has nothing, and knows of no cluster that has anything.
     fn is_fresh(&self, applied: u64) -> bool {
-        self.log().is_empty() && applied == 0
+        self.log().is_empty() && applied == 0 && self.join.rosters.is_empty()
     }
 
     fn say_hello(&self, to: NodeId, asked: Option<u64>, applied: u64, out: &mut Outbox) {
         let (fresh, member, reply) = (self.is_fresh(applied), self.join.member, asked.is_some());
         let (last, term) = (self.last_index(), self.term());
         let (incarnation, asked) = (self.config.seed, asked.unwrap_or(0));
-        out.send(to, ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked });
+        let roster = (reply && self.is_listed).then(|| Roster::of(&self.members));
+        out.send(to, ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster });
     }
 
     /// Whether this node knows a term at least as new as any in which it may have voted; see [`super::join`].
     pub(super) fn knows_its_terms(&self) -> bool {
-        let told = |voter: &NodeId| *voter == self.config.id || self.join.terms.contains_key(voter);
-        self.join.member || !self.voters.contains(&self.config.id) || self.voters.iter().all(told)
+        self.unheard_voters().is_empty()
+    }
+
+    /// Returns the nodes that may have got a vote which this node has forgotten, and have not told their terms.
+    fn unheard_voters(&self) -> BTreeSet<NodeId> {
+        if self.join.member {
+            return BTreeSet::new();
+        }
+        let rosters = || self.join.rosters.values();
+        let mut voters = BTreeSet::from_iter(rosters().flat_map(|roster| &roster.voters).chain(&self.voters).copied());
+        let may_have_voted = voters.remove(&self.config.id);
+        let is_removed = |voter: &NodeId| rosters().any(|roster| roster.was_removed(*voter));
+        voters.retain(|voter| may_have_voted && !self.join.terms.contains_key(voter) && !is_removed(voter));
+        voters
     }
 
     /// Answers a greeting, or takes the term that an answer names. Returns whether this node has moved to a newer term.
@@ -60,13 +87,14 @@ impl Consensus {
         if !said.reply {
             self.say_hello(from, Some(said.incarnation), applied, out);
         }
-        said.reply && said.asked == self.config.seed && self.term_told(from, said.term)
+        said.reply && said.asked == self.config.seed && self.term_told(from, said)
     }
 
     /// Records the term that a voter has told. Once all voters have told theirs, this node moves to the newest of these
     /// terms, which is at least as new as any in which it may have voted. Returns whether the node has moved.
-    fn term_told(&mut self, from: NodeId, term: u64) -> bool {
-        self.join.terms.insert(from, term);
+    fn term_told(&mut self, from: NodeId, said: &Hello) -> bool {
+        self.join.terms.insert(from, said.term);
+        self.join.rosters.extend(said.roster.clone().map(|roster| (from, roster)));
         if self.join.member || !self.knows_its_terms() {
             return false;
         }
@@ -96,7 +124,7 @@ impl Consensus {
     fn node_started(&mut self, node: NodeId, said: &Hello) {
         let is_new = self.join.incarnations.insert(node, said.incarnation) != Some(said.incarnation);
         let matched = self.progress().get(node.0).map_or(0, |progress| progress.matched);
-        if (said.fresh && !said.member) || (is_new && (!said.member || said.last < matched)) {
+        if (said.last == 0 && !said.member) || (is_new && (!said.member || said.last < matched)) {
             self.forget_acknowledged(node);
         } else if !said.member && matched == self.last_index() {
             // The append with the commit index got lost, and Raft has nothing more to send.

@@ -5,7 +5,8 @@
 //! or with a log that has lost its end, does not vote until one of two things is certain. Then the node records
 //! durably that it is a *member*:
 //!
-//! * **In a new cluster**, every node of the configuration, itself included, has said that its log is empty (*fresh*).
+//! * **In a new cluster**, every node of the configuration, itself included, has said that its log is empty and
+//!   that it has not heard of a cluster (*fresh*).
 //! * **In an existing one**, a leader has brought this node's log up to the leader's commit index, and all of it is on
 //!   the disk. At first, the leader may still count entries that this node acknowledged before it lost its disk. The
 //!   leader forgets these acknowledgements when it hears that the node is empty. So a commit index counts only if it
@@ -20,10 +21,15 @@
 //! one of them is gone for good, that voter must be removed first; or this node is removed and joins again under a new
 //! number, which has never voted.
 //!
+//! The node's own list of voters may be years old, and no leader can correct it meanwhile. So each answer names the nodes
+//! in its sender's state. The node waits for the voters of all these lists, except for those that one of them shows as
+//! removed. A removed candidate cannot win: the entry that removed it is committed, and is not in its log.
+//!
 //! A member whose log is empty still says *fresh*: nothing can have been committed with its help, and nodes that have
 //! not heard from all others yet must be able to continue.
 
 use crate::node::config::Config;
+use crate::protocol::Roster;
 use crate::types::NodeId;
 use std::collections::BTreeMap;
 
@@ -36,6 +42,7 @@ pub(in crate::node) struct Hello {
     pub(in crate::node) incarnation: u64,
     pub(in crate::node) term: u64,
     pub(in crate::node) asked: u64,
+    pub(in crate::node) roster: Option<Roster>,
 }
 
 #[derive(Debug)]
@@ -52,6 +59,8 @@ pub(super) struct Join {
     pub(super) behind: Option<u64>,
     /// The newest term that each voter has told this node since the restart.
     pub(super) terms: BTreeMap<NodeId, u64>,
+    /// The lists of nodes that came with these terms.
+    pub(super) rosters: BTreeMap<NodeId, Roster>,
     /// The leader knows that this node was restarted.
     pub(super) greeted: bool,
     /// The time at which this node greets the others again, if it does not vote and hears from no leader.
@@ -73,6 +82,7 @@ impl Join {
             target: None,
             behind: None,
             terms: BTreeMap::new(),
+            rosters: BTreeMap::new(),
             greeted: false,
             ask_at: 0,
             incarnations: BTreeMap::new(),

@@ -28,6 +28,8 @@ pub(in crate::node) struct Promised {
     pub(in crate::node) hangs: bool,
     /// The newest version that the node speaks.
     pub(in crate::node) speaks: u32,
+    /// The node does not vote yet.
+    pub(in crate::node) catches_up: bool,
 }
 
 #[derive(Debug, Default)]
@@ -79,7 +81,7 @@ mod tests {
     fn a_majority_makes_the_lease() {
         let [a, b, c] = [NodeId(1), NodeId(2), NodeId(3)];
         let voters = [a, b, c];
-        let at = |sent| Promised { sent, incarnation: 1, hangs: false, speaks: 1 };
+        let at = |sent| Promised { sent, ..Promised::default() };
         let mut lease = Lease::default();
         lease.start(5);
         assert_eq!(lease.until(a, &voters, 1000), 0);

@@ -76,6 +76,8 @@ pub(super) struct Consensus {
     raw: RawNode<Log>,
     /// The list of nodes as of the last applied entry.
     members: Members,
+    /// Whether that list comes from the state. Before there is one, it comes from the configuration.
+    is_listed: bool,
     voters: Vec<NodeId>,
     /// The current leader, as far as this node knows.
     leader: Option<NodeId>,
@@ -105,6 +107,7 @@ impl Consensus {
         listed: Option<Members>,
         now: u64,
     ) -> Result<Consensus, Unfit> {
+        let is_listed = listed.is_some();
         let members = members::among(listed.unwrap_or_else(|| config.members.clone()), &config);
         let (start, entries, stored) = (recovered.start, recovered.entries, recovered.stored);
         let is_new = start.0 == 0 && entries.is_empty() && stored.0 == 0;
@@ -133,6 +136,7 @@ impl Consensus {
             join: Join::new(recovered.member, &config),
             voters: members.voters(),
             members,
+            is_listed,
             raw,
             leader: None,
             leaders: Leaders::default(),
@@ -266,7 +270,7 @@ impl Consensus {
         // The new list is compared with Raft's configuration, not with the old list: a fetched state can replace the
         // list without Raft's knowledge.
         let changes = members::conf_changes(&self.progress().conf().to_conf_state(), &members);
-        self.members = members;
+        (self.members, self.is_listed) = (members, true);
         for change in changes {
             self.raw.apply_conf_change(&change).map_err(|why| format!("the list of nodes cannot be changed: {why}"))?;
         }

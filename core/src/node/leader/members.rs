@@ -120,12 +120,12 @@ fn next_service(here: &Here) -> Option<MemberChange> {
     can_say_so.then(|| here.consensus.members().next_service(|node| here.served_by(node))).flatten()
 }
 
-/// Returns the nodes that were heard from a moment ago and have everything that is committed, and this node.
+/// Returns the nodes that could vote at this moment and have everything that is committed, and this node.
 fn ready(here: &Here) -> BTreeSet<NodeId> {
     let committed = here.consensus.committed();
     let has_all = |progress: &raft::Progress| {
         progress.state != ProgressState::Snapshot && progress.matched + CLOSE_BEHIND >= committed
     };
     let others = here.consensus.progress().iter().filter(|(_, progress)| has_all(progress)).map(|(id, _)| NodeId(*id));
-    others.filter(|node| here.consensus.is_there(*node, here.mono())).chain([here.me()]).collect()
+    others.filter(|node| here.consensus.can_vote(*node, here.mono())).chain([here.me()]).collect()
 }

@@ -22,8 +22,8 @@ impl Parts {
                     return Next::Drive;
                 }
             }
-            ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked } => {
-                return Next::Greeted(from, Hello { fresh, member, reply, last, incarnation, term, asked });
+            ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster } => {
+                return Next::Greeted(from, Hello { fresh, member, reply, last, incarnation, term, asked, roster });
             }
             ToPeer::Beat { term, sent } => {
                 if here.consensus.beat(from, term, sent, now, out) {
@@ -31,8 +31,8 @@ impl Parts {
                 }
             }
             // A promise answers a beat that this node sent earlier.
-            ToPeer::Promise { term, sent, incarnation, hangs, speaks } if sent <= now => {
-                here.consensus.promised(from, term, Promised { sent, incarnation, hangs, speaks }, now);
+            ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up } if sent <= now => {
+                here.consensus.promised(from, term, Promised { sent, incarnation, hangs, speaks, catches_up }, now);
             }
             ToPeer::LeadOver { term, lasts, why } => here.consensus.lead_over(from, term, lasts, why, now),
             ToPeer::Commands(commands) => self.commands_from_peer(from, None, commands, here, out),

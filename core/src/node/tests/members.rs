@@ -6,7 +6,7 @@ use crate::protocol::{NAMES_SERVICES, Speaks};
 use crate::types::{MemberChange, Services};
 
 impl Cluster {
-    fn orders(&mut self, change: MemberChange) -> Result<NodeId, NoChange> {
+    pub(super) fn orders(&mut self, change: MemberChange) -> Result<NodeId, NoChange> {
         let leader = self.leader();
         self.changed.clear();
         self.peers.get_mut(&leader).unwrap().inbox.push(Input::ChangeMembers { request: 1, change });
@@ -16,7 +16,7 @@ impl Cluster {
     }
 
     /// Orders that a node joins, and starts the node.
-    fn joins(&mut self, address: &str) -> NodeId {
+    pub(super) fn joins(&mut self, address: &str) -> NodeId {
         let id = self.orders(MemberChange::Join { address: address.into() }).unwrap();
         let members = self.machine(self.leader()).here.consensus.members().clone();
         self.start_among(id, members, false);
@@ -26,7 +26,7 @@ impl Cluster {
 
     /// Has the shells of all nodes that are there report that nobody needs the replicas on these nodes, and that they
     /// themselves lack none.
-    fn drained(&mut self, nodes: &[NodeId]) {
+    pub(super) fn drained(&mut self, nodes: &[NodeId]) {
         for _walk in 0..2 {
             for id in self.there() {
                 self.walks(id, 0, nodes);
@@ -89,7 +89,7 @@ impl Cluster {
         self.machine(self.leader()).here.consensus.members().nodes.contains_key(&node)
     }
 
-    fn voters(&self) -> Vec<NodeId> {
+    pub(super) fn voters(&self) -> Vec<NodeId> {
         self.machine(self.leader()).here.consensus.voters().to_vec()
     }
 
@@ -468,61 +468,4 @@ fn an_impossible_change_is_refused() {
     cluster.orders(MemberChange::Stay(follower)).unwrap();
     cluster.drained(&[follower]);
     assert_eq!(cluster.voters().len(), 3, "it stays after all");
-}
-
-/// A founder that lost its disk is configured with today's list of nodes. This does not count as a mistake in the first
-/// list.
-#[test]
-fn a_founder_that_lost_its_disk_may_start_with_the_list_of_today() {
-    let mut cluster = Cluster::formed();
-    cluster.joins("host:4");
-    let lost = cluster.follower();
-    let today = (1..=4).map(|id| (NodeId(id), format!("host:{id}")));
-    cluster.start_as_founder(lost, Members::founding(today));
-    cluster.pass(5_000_000);
-    assert!(cluster.machine(lost).status().member);
-    assert_eq!(
-        cluster.machine(lost).here.consensus.members(),
-        cluster.machine(cluster.leader()).here.consensus.members()
-    );
-}
-
-#[test]
-#[should_panic(expected = "was told of 1, 2, 3, 4")]
-fn a_founder_with_another_list_of_nodes_stops() {
-    let mut cluster = Cluster::new(3);
-    let wrong = (1..=4).map(|id| (NodeId(id), format!("host:{id}")));
-    cluster.start_as_founder(NodeId(2), Members::founding(wrong));
-    // This makes the others believe that the node has heard from everybody.
-    cluster.peers.get_mut(&NodeId(2)).unwrap().inbox.push(Input::MemberRecorded);
-    cluster.pass(5_000_000);
-}
-
-/// Any other voter may have got this node's vote before, so the node must hear from all of them. One of them is cut off
-/// here.
-#[test]
-fn a_voter_that_lost_its_disk_takes_nothing_before_all_others_told_their_term() {
-    let mut cluster = Cluster::formed();
-    let (leader, lost) = (cluster.leader(), cluster.follower());
-    let third = cluster.peers.keys().copied().find(|id| *id != leader && *id != lost).unwrap();
-    cluster.cut.insert(third);
-    cluster.start(lost, 3);
-    cluster.pass(3_000_000);
-    let status = cluster.machine(lost).status();
-    assert!(status.applied == 0 && !status.member, "{status:?}");
-    cluster.cut.clear();
-    cluster.pass(6_000_000);
-    let leader = cluster.leader();
-    assert!(cluster.machine(lost).status().member);
-    assert_eq!(cluster.machine(lost).status().applied, cluster.machine(leader).status().applied);
-}
-
-#[test]
-fn a_joining_node_does_not_wait_for_dead_voters() {
-    let mut cluster = Cluster::formed();
-    let gone = cluster.follower();
-    cluster.cut.insert(gone);
-    cluster.pass(2_000_000);
-    let new = cluster.joins("host:4");
-    assert!(cluster.machine(new).status().member);
 }

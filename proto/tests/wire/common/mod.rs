@@ -10,7 +10,7 @@ use baton_core::meta::locks::InTheWay;
 use baton_core::meta::{
     Answer, DirEntry, Entry, Fact, Inode, Key, Layout, Piece, PieceSource, Record, StatFs, Terms, Value,
 };
-use baton_core::protocol::{Parcel, Seat, ToPeer, TreeId, Walked, WhyOver};
+use baton_core::protocol::{Parcel, Roster, Seat, ToPeer, TreeId, Walked, WhyOver};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
 use baton_core::token::{self, Grant, Mode, Say};
 use baton_core::types::Space;
@@ -302,15 +302,22 @@ fn space() -> impl Strategy<Value = Space> {
     any::<[u64; 2]>().prop_map(|[total, free]| Space { total, free })
 }
 
+fn roster() -> impl Strategy<Value = Roster> {
+    (nodes(1), nodes(0), node()).prop_map(|(voters, learners, next)| Roster { voters, learners, next })
+}
+
 pub(crate) fn to_peer() -> impl Strategy<Value = ToPeer> {
     prop_oneof![
         6 => raft_message().prop_map(|message| ToPeer::Raft(Box::new(message))),
         1 => any::<[u64; 2]>().prop_map(|[term, sent]| ToPeer::Beat { term, sent }),
-        1 => any::<([bool; 3], [u64; 4])>().prop_map(|([fresh, member, reply], [last, incarnation, term, asked])| {
-            ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked }
-        }),
-        1 => (any::<[u64; 3]>(), any::<bool>(), any::<u32>())
-            .prop_map(|([term, sent, incarnation], hangs, speaks)| ToPeer::Promise { term, sent, incarnation, hangs, speaks }),
+        1 => (any::<[bool; 3]>(), any::<[u64; 4]>(), proptest::option::of(roster()))
+            .prop_map(|([fresh, member, reply], [last, incarnation, term, asked], roster)| {
+                ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster }
+            }),
+        1 => (any::<[u64; 3]>(), any::<[bool; 2]>(), any::<u32>())
+            .prop_map(|([term, sent, incarnation], [hangs, catches_up], speaks)| {
+                ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up }
+            }),
         3 => vec(command(), 0..5).prop_map(ToPeer::Commands),
         2 => (tree(), vec(command(), 0..5)).prop_map(|(tree, commands)| ToPeer::Admitted { tree, commands }),
         1 => (tree(), prop::collection::btree_map(node(), seat(), 0..5))
