@@ -7,7 +7,7 @@ use baton_core::types::{ClusterId, Members, NodeId};
 use baton_proto::PeerHello;
 use baton_proto::connection::Credentials;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
 
 /// This node's description of itself, and its knowledge of the cluster. All streams share this value.
@@ -25,6 +25,8 @@ pub(crate) struct Identity {
     /// The version in force, or 0 if none is known.
     in_force: Arc<AtomicU32>,
     members: Arc<RwLock<Members>>,
+    /// Whether a node of an existing cluster has greeted this one.
+    has_met_cluster: Arc<AtomicBool>,
     /// Peers that refused this node because it belongs to another cluster.
     strangers: Arc<Mutex<BTreeSet<NodeId>>>,
 }
@@ -32,13 +34,14 @@ pub(crate) struct Identity {
 impl Identity {
     pub(crate) fn new(
         config: &NodeConfig,
-        members: Members,
+        mut members: Members,
         cluster: Option<ClusterId>,
         credentials: Credentials,
     ) -> Identity {
-        let known = OnceLock::new();
-        if let Some(cluster) = cluster {
-            let _first = known.set(cluster);
+        let known = cluster.map_or_else(OnceLock::new, OnceLock::from);
+        if cluster.is_none() {
+            // The list may be the operator's. A gap in its numbers does not show that a node was removed.
+            members.next = NodeId(0);
         }
         let (me, address) = (config.id, config.peers.get(&config.id).cloned().unwrap_or_default());
         let members = Arc::new(RwLock::new(members));
@@ -54,6 +57,7 @@ impl Identity {
             cluster: Arc::new(known),
             in_force,
             members,
+            has_met_cluster: Arc::default(),
             strangers,
         }
     }
@@ -88,8 +92,12 @@ impl Identity {
         unpoisoned(self.members.read())
     }
 
-    pub(crate) fn knows(&self, node: NodeId) -> bool {
-        self.members().nodes.contains_key(&node)
+    /// Whether to take the messages of a peer. A peer that knows its cluster is accepted, even if this node has not
+    /// heard of it yet. Any other one has to be on the list, unless this node has lost its disk and its list may be old.
+    pub(crate) fn accepts(&self, theirs: &PeerHello) -> bool {
+        let has_met_cluster = self.has_met_cluster.fetch_or(theirs.cluster.is_some(), Ordering::SeqCst);
+        let has_lost_disk = has_met_cluster && self.cluster().is_none();
+        theirs.cluster.is_some() || has_lost_disk || self.members().nodes.contains_key(&theirs.node)
     }
 
     pub(crate) fn was_removed(&self, node: NodeId) -> bool {

@@ -48,9 +48,7 @@ impl Peers for PeersService {
         let mut begun = None;
         let judged = match mine.judge(&theirs, None) {
             Ok(()) if self.identity.was_removed(theirs.node) => PeerFrame::Refused(removed(theirs.node)),
-            // A node that knows its cluster is accepted, even if this node has not heard of it yet. A node without a
-            // cluster must be in the list of nodes.
-            Ok(()) if theirs.cluster.is_none() && !self.identity.knows(theirs.node) => {
+            Ok(()) if !self.identity.accepts(&theirs) => {
                 let why = "is not one of this cluster's nodes. To add a node, start it with --join in the place of --id and --peers";
                 return Err(Status::permission_denied(format!("node {} {why}", theirs.node)));
             }
