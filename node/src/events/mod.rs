@@ -32,6 +32,8 @@ pub(crate) enum Event {
         conn: Conn,
         sink: Sink,
     },
+    /// Another node was found at a new address.
+    PeerMoved,
     Status(oneshot::Sender<Status>),
     /// Asks for the commands that wait for a copy.
     Kept(oneshot::Sender<Vec<Kept>>),

@@ -3,7 +3,7 @@
 //! The usual address is the one that this node's operator configured, or else the one in the cluster's list. A node
 //! that was moved cannot be reached there any more. But that node dials the others and names its new address in the
 //! greeting, and the others then try the new address, too. If a peer can be reached at both addresses, the usual one is
-//! used, because the operator may have configured a better route.
+//! used, because the operator may have configured a better route. The data folder records where each peer was found.
 
 use crate::unpoisoned::unpoisoned;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -21,6 +21,8 @@ struct Addresses {
     /// lasts.
     said: Weak<str>,
     failed: u32,
+    /// The address at which the peer was found last.
+    found: Option<String>,
 }
 
 impl PeerAddresses {
@@ -30,6 +32,7 @@ impl PeerAddresses {
             usual: usual.to_owned(),
             said: Arc::downgrade(&nothing),
             failed: 0,
+            found: None,
         })))
     }
 
@@ -52,6 +55,19 @@ impl PeerAddresses {
         let addresses = self.lock();
         let said = addresses.said.upgrade().filter(|_| addresses.failed >= ATTEMPTS);
         said.map_or_else(|| addresses.usual.clone(), |said| said.to_string())
+    }
+
+    /// Returns the address at which the peer is, as far as this node knows.
+    pub(super) fn known(&self) -> String {
+        let addresses = self.lock();
+        addresses.found.as_ref().unwrap_or(&addresses.usual).clone()
+    }
+
+    /// Notes that the peer was found at an address. Returns whether it was known to be elsewhere.
+    pub(super) fn found_at(&self, address: &str) -> bool {
+        let has_moved = self.known() != address;
+        self.lock().found = Some(address.to_owned());
+        has_moved
     }
 
     /// Notes that the peer was not found at the address from [`Self::now`].
@@ -84,5 +100,13 @@ mod tests {
         );
         drop(said);
         assert_eq!(addresses.now(), "old:1", "its stream broke: it may have ended");
+    }
+
+    #[test]
+    fn a_peer_stays_where_it_was_found_when_it_greets_again() {
+        let (addresses, said) = (PeerAddresses::new("old:1"), Arc::from("new:1"));
+        assert_eq!([addresses.found_at("new:1"), addresses.found_at("new:1")], [true, false]);
+        addresses.says(&said);
+        assert_eq!(addresses.known(), "new:1");
     }
 }

@@ -30,7 +30,7 @@ pub(crate) trait Peers: Send + Sync {
     /// valid until the caller drops `address`.
     fn greeted(&self, _node: NodeId, _address: &Arc<str>) {}
 
-    /// Returns the address at which a node is dialled.
+    /// Returns the address at which a node was found, or else is expected.
     fn address_of(&self, _node: NodeId) -> Option<String> {
         None
     }

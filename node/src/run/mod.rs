@@ -124,6 +124,11 @@ impl Runner {
         let mut end = None;
         for event in batch.drain(..) {
             match event {
+                Event::PeerMoved => {
+                    if let Err(error) = record::addresses(&self.folder, &*self.peers) {
+                        tracing::warn!("cannot write down the new address of a node: {error}");
+                    }
+                }
                 Event::Input(input) => {
                     if let Input::MountLost(conn) = &input {
                         self.mounts.remove(conn);
@@ -279,7 +284,7 @@ impl Runner {
                 tracing::error!(%session, what, ?reply, "a mount's change had another outcome here, so its session ends; please report this bug");
             }
             Output::Members(members) => {
-                record::members(&self.folder, &members)?;
+                record::members(&self.folder, members.clone(), &*self.peers)?;
                 self.identity.set_members(&members);
                 self.peers.members(&members);
                 self.slices.set_members(members.clone());

@@ -143,6 +143,9 @@ impl Dialler {
             PeerFrame::Message(_) => return Err("it did not greet".into()),
         };
         tracing::debug!(peer = %self.peer, address, "connected");
+        if self.addresses.found_at(&address) {
+            let _stopped = self.events.send(Event::PeerMoved);
+        }
         (self.was_there, self.refused_since, self.told) = (true, None, String::new());
         loop {
             tokio::select! {

@@ -96,7 +96,7 @@ impl Peers for GrpcPeers {
 
     fn address_of(&self, node: NodeId) -> Option<String> {
         let ways = unpoisoned(self.ways.read());
-        ways.get(&node).map(|way| way.addresses().now())
+        ways.get(&node).map(|way| way.addresses().known())
     }
 
     fn send(&self, to: NodeId, message: ToPeer) {

@@ -47,7 +47,7 @@ impl Way {
 
     /// Returns the connection for slices and snapshots. Its background task runs on this runtime.
     pub(super) fn bulk(&self, runtime: &tokio::runtime::Handle, me: &Credentials) -> Option<Channel> {
-        let address = self.addresses.now();
+        let address = self.addresses.known();
         let mut bulk = unpoisoned(self.bulk.lock());
         if bulk.as_ref().is_none_or(|(at, _)| *at != address) {
             let _entered = runtime.enter(); // the connection's background task belongs there too
