@@ -85,7 +85,7 @@ fn give_up_vote(folder: &mut DataFolder, config: &NodeConfig) -> Result<(), Node
     Ok(())
 }
 
-fn open_log_and_state(folder: &DataFolder) -> Result<(RaftLog, Recovered, State), StorageError> {
+pub(super) fn open_log_and_state(folder: &DataFolder) -> Result<(RaftLog, Recovered, State), StorageError> {
     let unspoken = |path| move |why| StorageError::Unspoken { path, why };
     let (log, recovered) = RaftLog::open(&folder.log())?;
     // This check comes before the state is opened, because opening writes to it. Entries that are too old are judged
@@ -100,7 +100,7 @@ fn open_log_and_state(folder: &DataFolder) -> Result<(RaftLog, Recovered, State)
         return Err(error);
     }
     all_spoken(&recovered.entries, state.applied().index, SPEAKS).map_err(unspoken(folder.log()))?;
-    Ok((log, recovered, shrink_if_short(state, &Room::new(folder.log()))?))
+    Ok((log, recovered, shrink_if_short(state, &Room::new(folder.state()))?))
 }
 
 /// Makes sure that the log and the state go together.

@@ -1,5 +1,6 @@
 //! Finds or sets the owner of a data folder, before a node is started on the folder.
 
+use super::data::{members_known, open_log_and_state};
 use super::error::NodeError;
 use crate::storage::{ClaimedFolder, DataFolder};
 use baton_core::types::{Members, NodeId};
@@ -8,7 +9,10 @@ use std::path::Path;
 /// Returns the node that owns this data folder, and the cluster's nodes as that node knows them. Returns `None` if the
 /// folder has no owner or no list of nodes yet.
 pub fn whose(data: &Path) -> Result<Option<(NodeId, Members)>, NodeError> {
-    Ok(DataFolder::whose(data)?)
+    DataFolder::whose(data, |folder| {
+        let (_log, _, state) = open_log_and_state(&folder)?;
+        members_known(&folder, &state)
+    })
 }
 
 /// Lets a node use a copy of its data folder. The node must have been stopped before the copy, and must not have run
@@ -24,5 +28,5 @@ pub fn claim(data: &Path) -> Result<ClaimedFolder, NodeError> {
 
 /// Makes a claimed folder the data folder of a node that the cluster has accepted.
 pub fn prepare(folder: ClaimedFolder, id: NodeId, members: &Members) -> Result<(), NodeError> {
-    Ok(folder.of(id)?.set_members(members)?)
+    Ok(folder.among(members)?.of(id).map(drop)?)
 }

@@ -15,7 +15,7 @@ pub(super) const LOCK: &str = "lock";
 
 /// Files that may be in a folder without an identity: those that an interrupted first start left, and the folder that
 /// `mkfs` creates at the top of a new disk.
-const HARMLESS: [&str; 3] = [LOCK, "baton.toml.new", "lost+found"];
+const HARMLESS: [&str; 5] = [LOCK, "baton.toml.new", "members.toml", "members.toml.new", "lost+found"];
 
 /// Creates the folder if there is none, and locks it. Nothing is written to a folder that is not Baton's.
 pub(super) fn enter(path: &Path) -> Result<File, FolderError> {

@@ -58,6 +58,11 @@ impl ClaimedFolder {
         }
     }
 
+    /// Records the nodes of the cluster that has taken this one in. Without them, a folder with an owner is of no use.
+    pub fn among(self, members: &Members) -> Result<ClaimedFolder, FolderError> {
+        members::write(&self.path, members).map(|()| self)
+    }
+
     /// Makes the folder this node's own.
     pub fn of(self, node: NodeId) -> Result<DataFolder, FolderError> {
         let ClaimedFolder { path, lock } = self;
@@ -73,6 +78,8 @@ impl DataFolder {
     pub fn open(path: &Path, node: NodeId) -> Result<DataFolder, FolderError> {
         let lock = enter(path)?;
         let Some(found) = Identity::read(path)? else {
+            // An interrupted join may have left the list of another cluster.
+            let _none = fs::remove_file(path.join(members::MEMBERS));
             return ClaimedFolder { path: path.to_owned(), lock }.of(node);
         };
         let cluster = found.cluster_of(node, path)?;
@@ -94,13 +101,20 @@ impl DataFolder {
         if found.made == made { Ok(()) } else { Identity { made, ..found }.write(path) }
     }
 
-    /// Returns the folder's owner and the nodes of its cluster, if the folder has both.
-    pub fn whose(path: &Path) -> Result<Option<(NodeId, Members)>, FolderError> {
+    /// Returns the folder's owner and the nodes of its cluster, if the folder has both. If the list of nodes is damaged,
+    /// `mend` has to find it.
+    pub fn whose<E: From<FolderError>>(
+        path: &Path,
+        mend: impl FnOnce(DataFolder) -> Result<Option<Members>, E>,
+    ) -> Result<Option<(NodeId, Members)>, E> {
         if fs::metadata(path).is_ok_and(|found| !found.is_dir()) {
-            return Err(FolderError::NotADirectory { path: path.to_owned() });
+            return Err(FolderError::NotADirectory { path: path.to_owned() }.into());
         }
         let Some(found) = Identity::read(path)? else { return Ok(None) };
-        let members = members::read(path)?;
+        let members = match members::read(path) {
+            Err(error) if error.is_damage() => mend(DataFolder::open(path, NodeId(found.node))?)?,
+            members => members?,
+        };
         Ok(members.map(|members| (NodeId(found.node), members)))
     }
 

@@ -101,6 +101,8 @@ fn a_folder_is_claimed_before_the_node_has_a_number() {
     let claimed = ClaimedFolder::claim(&path).unwrap();
     assert!(matches!(error(&path), FolderError::Locked { .. }));
     drop(claimed);
+    // A node is killed after its first write.
+    drop(ClaimedFolder::claim(&path).unwrap().among(&Members::default()).unwrap());
     let claimed = ClaimedFolder::claim(&path).unwrap();
     let folder = claimed.of(NODE).unwrap();
     assert!(matches!(error(&path), FolderError::Locked { .. }));
@@ -109,6 +111,13 @@ fn a_folder_is_claimed_before_the_node_has_a_number() {
     assert_eq!(DataFolder::open(&path, NODE).unwrap().node(), NODE);
     fs::write(dir.path().join("thesis.tex"), "x").unwrap();
     assert!(matches!(ClaimedFolder::claim(dir.path()), Err(FolderError::NotBatons { .. })));
+}
+
+#[test]
+fn a_founder_does_not_take_the_list_of_an_interrupted_join() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(ClaimedFolder::claim(dir.path()).unwrap().among(&Members::default()).unwrap());
+    assert_eq!(DataFolder::open(dir.path(), NODE).unwrap().members().unwrap(), None);
 }
 
 #[test]
@@ -157,7 +166,7 @@ fn a_folder_of_another_version_is_refused_before_anything_is_opened() {
             Err(error) => {
                 assert!(matches!(&error, FolderError::Unspoken { why, .. } if why.found == version), "{error}");
                 assert!(!is_spoken && !error.is_damage());
-                assert!(matches!(DataFolder::whose(dir.path()), Err(FolderError::Unspoken { .. })));
+                assert!(matches!(DataFolder::whose(dir.path(), |_| Ok(None)), Err(FolderError::Unspoken { .. })));
             }
         }
         assert_eq!(fs::read(dir.path().join(IDENTITY)).unwrap(), identity);
