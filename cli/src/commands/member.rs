@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 /// The interval at which the command looks at a node that leaves.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The time for which the order to leave is repeated while no node leads.
+/// The time for which a request is repeated while no node leads.
 const ELECTED_WITHIN: Duration = Duration::from_secs(15);
 
 /// Remove a node from the cluster for good, or keep it after all
@@ -50,7 +50,7 @@ struct Rm {
     /// Return at once, and let the removal go on
     #[arg(long)]
     no_wait: bool,
-    /// Do not wait for replicas that cannot be made. Data that only this node has, or that no node has any more, is lost
+    /// Do not wait for replicas, if the node is dead or its removal is stuck. Data that only this node has is lost
     #[arg(long, conflicts_with = "no_wait")]
     lose_data: bool,
 }
@@ -86,7 +86,11 @@ impl Rm {
     fn run(self) -> Result<(), Failure> {
         let (addresses, node) = cluster_and_node(&self.cluster, self.node)?;
         runtime()?.block_on(async {
-            order_to_leave(&addresses, node).await?;
+            if self.lose_data {
+                despite_election(async || refuse_needless_loss(&addresses, node).await).await?;
+            }
+            // A repeated order changes nothing.
+            despite_election(async || order(&addresses, Change::Leave(node)).await).await?;
             if self.no_wait {
                 say!("node {node} is being removed; baton status shows the progress");
                 return Ok(());
@@ -115,13 +119,28 @@ async fn order(addresses: &[String], change: Change) -> Result<ChangeMembersRepl
     leader(addresses).await?.change_members(request).await.map(tonic::Response::into_inner).map_err(told)
 }
 
-/// Orders a node to leave, also during an election. A repeated order changes nothing.
-async fn order_to_leave(addresses: &[String], node: u64) -> Result<(), Failure> {
+/// Fails if a node runs and nobody has tried yet to copy its data.
+async fn refuse_needless_loss(addresses: &[String], node: u64) -> Result<(), Failure> {
+    let status = leader(addresses).await?.status(StatusRequest {}).await.map_err(told)?.into_inner();
+    if status.leader != Some(status.node) {
+        return Err(Failure::Unhealthy("no leader can be reached".into()));
+    }
+    // The leader names a node's version only if it has just heard from the node.
+    match status.nodes.iter().any(|row| row.id == node && row.speaks.is_some() && !row.leaves) {
+        true => Err(Failure::Failed(format!(
+            "node {node} runs, so its data can be copied. Remove it without --lose-data, and add that only if the removal is stuck"
+        ))),
+        false => Ok(()),
+    }
+}
+
+/// Repeats a request during an election.
+async fn despite_election<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
     let began = Instant::now();
     loop {
-        match order(addresses, Change::Leave(node)).await {
+        match request().await {
             Err(Failure::Unhealthy(_)) if began.elapsed() < ELECTED_WITHIN => tokio::time::sleep(LOOK_EVERY).await,
-            outcome => return outcome.map(drop),
+            outcome => return outcome,
         }
     }
 }

@@ -34,6 +34,23 @@ pub(crate) struct AdminService {
     pub(crate) about: About,
 }
 
+impl AdminService {
+    /// A node that joins at the address of a listed one gets that node's number, which must be of use to it.
+    async fn may_join_at(&self, address: &str) -> Result<(), Status> {
+        let status = self.node.status().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
+        let Some(listed) = status.peers.iter().find(|peer| peer.address == address) else { return Ok(()) };
+        let is_taken = |why| format!("{address} is listed as the address of node {}, which {why}", listed.node);
+        if listed.leaves {
+            Err(Status::failed_precondition(is_taken("is being removed. Wait for that, or use another port")))
+        } else if listed.speaks.is_some() {
+            // The leader has just heard from the listed node. That may have ended since, so the new one asks again.
+            Err(Status::unavailable(is_taken("runs elsewhere. Use another port")))
+        } else {
+            Ok(())
+        }
+    }
+}
+
 #[tonic::async_trait]
 impl Admin for AdminService {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
@@ -164,6 +181,7 @@ impl Admin for AdminService {
                 self.node.reader().with_state(|state| versions::may_join(state, speaks))?;
                 check_address("the address of a node", &address)
                     .map_err(|e| Status::invalid_argument(e.to_string()))?;
+                self.may_join_at(&address).await?;
                 MemberChange::Join { address }
             }
             Some(Change::Leave(node)) => MemberChange::Leave(NodeId(node)),
