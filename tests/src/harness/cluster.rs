@@ -394,6 +394,11 @@ impl Cluster {
         Process::start(&format!("node-{id}"), command)
     }
 
+    /// Sets the `--peers` of a node's next start.
+    pub fn tell_peers(&mut self, id: u64, peers: &str) {
+        self.node_mut(id).peers = Some(peers.to_owned());
+    }
+
     /// Gives a stopped node another address, and does not tell the other nodes.
     pub fn move_away(&mut self, id: u64) {
         let told = self.peers();

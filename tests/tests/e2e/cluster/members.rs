@@ -328,3 +328,71 @@ fn a_removal_waits_for_an_election() {
     cluster.restart(late);
     cluster.removed(dead, rm, Duration::from_secs(60));
 }
+
+/// Gives nodes empty disks, starts each with its list of nodes, and waits until they vote again.
+fn replace_disks(cluster: &mut Cluster, nodes: &[(u64, String)]) {
+    cluster.ids().into_iter().for_each(|id| cluster.wait_caught_up_in_log(id, Duration::from_secs(60)));
+    for (id, peers) in nodes {
+        cluster.kill(*id);
+        cluster.wipe(*id);
+        cluster.tell_peers(*id, peers);
+    }
+    nodes.iter().for_each(|(id, _)| cluster.restart(*id));
+    for (id, _) in nodes {
+        eventually("the node votes again", Duration::from_secs(60), || cluster.state(*id).filter(|state| state.votes));
+    }
+}
+
+#[test]
+fn two_of_five_nodes_get_new_disks_although_one_has_never_been_told_of_the_other() {
+    let mut cluster = Cluster::start();
+    let founders = cluster.peers();
+    let [fourth, _] = [(); 2].map(|()| cluster.join());
+    eventually("five vote", Duration::from_secs(60), || (voters(&cluster) == 5).then_some(()));
+    let all = cluster.peers();
+    replace_disks(&mut cluster, &[(3, founders), (fourth, all)]);
+}
+
+#[test]
+fn a_founder_gets_a_new_disk_with_a_command_line_that_names_a_removed_node() {
+    let mut cluster = Cluster::start();
+    let founders = cluster.peers();
+    cluster.join();
+    cluster.remove(1, Duration::from_secs(60));
+    replace_disks(&mut cluster, &[(3, founders)]);
+}
+
+#[test]
+fn an_empty_node_does_not_take_a_node_that_its_list_lacks_for_a_removed_one() {
+    let mut cluster = Cluster::start();
+    cluster.lead_from(&[1]);
+    let peers = format!("2={},3={}", cluster.address(2), cluster.address(3));
+    replace_disks(&mut cluster, &[(3, peers)]);
+    assert!(cluster.is_running(1));
+}
+
+#[test]
+fn a_new_node_does_not_get_the_number_of_one_that_is_being_removed() {
+    let mut cluster = Cluster::start();
+    let (leader, dead) = (cluster.leader(), cluster.follower());
+    cluster.wait_caught_up_in_log(dead, Duration::from_secs(60));
+    // The removal waits for a node that cannot be reached.
+    let unreachable = cluster.join();
+    cluster.kill(unreachable);
+    cluster.kill(dead);
+    let (at, address, folder) = (cluster.address(leader), cluster.address(dead), folder("new"));
+    let script = format!(
+        "baton member rm {dead} --no-wait; ! baton node --join {at} --listen {address} --metrics none --data new 2>&1"
+    );
+    let said = sh(&folder, &(with_baton(at) + &script));
+    assert!(said.contains(&format!("node {dead}, which is being removed")), "{said}");
+}
+
+#[test]
+fn a_node_that_runs_is_not_given_up_before_its_data_could_be_copied() {
+    let cluster = Cluster::start();
+    let script = format!("{}! baton member rm {} --lose-data 2>&1", with_baton(&cluster.addresses()), cluster.leader());
+    let said = sh(&folder("operator"), &script);
+    assert!(said.contains("Remove it without --lose-data"), "{said}");
+    assert!(cluster.status(cluster.leader()).nodes.iter().all(|node| !node.leaves));
+}

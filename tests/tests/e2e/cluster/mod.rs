@@ -3,6 +3,7 @@
 mod dedicated;
 mod discovery;
 mod doubles;
+mod joined;
 mod members;
 mod placing;
 mod regions;
