@@ -4,6 +4,7 @@ use super::ops::*;
 use super::{Answer, Run, Store, Txn};
 use crate::limits::{COPY_MAX, INLINE_WRITE_MAX};
 use crate::types::{Cred, Ino};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// An operation that runs over any store.
@@ -119,6 +120,19 @@ impl Op {
         bytes + 128
     }
 
+    /// Gives the operation its own copy of the bytes that it carries. Otherwise a single byte that waits could keep a
+    /// message of megabytes in memory, which no weight counts.
+    pub fn copy_payload(&mut self) {
+        match self {
+            Op::Replay(Replay { op, .. }) | Op::Forward(Forward { op, .. }) => op.copy_payload(),
+            Op::Write(Write { data: WriteData::Inline(bytes), .. })
+            | Op::CreateWhole(CreateWhole { data: bytes, .. })
+            | Op::SetXattr(SetXattr { value: bytes, .. })
+            | Op::Symlink(Symlink { target: bytes, .. }) => *bytes = Bytes::copy_from_slice(bytes),
+            _ => {}
+        }
+    }
+
     /// Whether the operation makes the file system larger. Such operations are refused first when a disk is full;
     /// renaming, deleting, punching holes and changing attributes stay possible.
     pub fn grows(&self) -> bool {
@@ -135,5 +149,22 @@ impl Op {
                 | Op::CopyRange(_)
                 | Op::SetXattr(_)
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_write_does_not_keep_its_message_in_memory() {
+        let message = Bytes::from(vec![7; 1 << 20]);
+        let data = WriteData::Inline(message.slice(..1));
+        let write = Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false };
+        let mut op = Op::from(Forward { op: Box::new(write.into()), made: None, held: Vec::new(), found: Vec::new() });
+        assert!(!message.is_unique());
+        op.copy_payload();
+        assert!(message.is_unique());
+        assert!(matches!(op.plain(), Op::Write(Write { data: WriteData::Inline(bytes), .. }) if bytes[..] == [7]));
     }
 }

@@ -1,13 +1,10 @@
 use super::door::{Caller, Quota, Role};
 use super::outgoing::{Budget, Outgoing, Sent, outgoing};
 use crate::handle::NodeHandle;
-use baton_core::meta::Op;
-use baton_core::meta::ops::{CreateWhole, Forward, Replay, SetXattr, Symlink, Write, WriteData};
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Principal, PublicKey};
 use baton_proto::Standing;
 use baton_proto::v1::{self, mount_server::Mount};
-use bytes::Bytes;
 use std::sync::Once;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -77,7 +74,7 @@ async fn listen(
                 }
             }
             Ok(ToNode::Commands(mut commands)) if who != Principal::Operator => {
-                commands.iter_mut().for_each(|command| copy_payload(&mut command.op));
+                commands.iter_mut().for_each(|command| command.op.copy_payload());
                 conn.tell_in_turn(ToNode::Commands(commands), bytes).await
             }
             Ok(message) => conn.tell_in_turn(message, bytes).await,
@@ -86,37 +83,5 @@ async fn listen(
             }
         }
         is_first = false;
-    }
-}
-
-/// Gives an operation its own copy of its bytes. Otherwise a single byte that waits could keep a message of megabytes in
-/// memory, which no window counts.
-fn copy_payload(op: &mut Op) {
-    match op {
-        Op::Replay(Replay { op, .. }) | Op::Forward(Forward { op, .. }) => copy_payload(op),
-        Op::Write(Write { data: WriteData::Inline(bytes), .. })
-        | Op::CreateWhole(CreateWhole { data: bytes, .. })
-        | Op::SetXattr(SetXattr { value: bytes, .. })
-        | Op::Symlink(Symlink { target: bytes, .. }) => *bytes = Bytes::copy_from_slice(bytes),
-        _ => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use baton_core::meta::ops::WriteAt;
-    use baton_core::types::Ino;
-
-    #[test]
-    fn a_short_write_does_not_keep_its_message_in_memory() {
-        let message = Bytes::from(vec![7; 1 << 20]);
-        let data = WriteData::Inline(message.slice(..1));
-        let write = Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false };
-        let mut op = Op::from(Forward { op: Box::new(write.into()), made: None, held: Vec::new(), found: Vec::new() });
-        assert!(!message.is_unique());
-        copy_payload(&mut op);
-        assert!(message.is_unique());
-        assert!(matches!(op.plain(), Op::Write(Write { data: WriteData::Inline(bytes), .. }) if bytes[..] == [7]));
     }
 }

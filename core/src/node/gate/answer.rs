@@ -1,7 +1,7 @@
 //! Answers the questions of mounts and of other nodes, now or later.
 
 use super::questions::{Asker, Draft, Listing, Question, Wants};
-use super::quota::Charge;
+use super::quota::Charged;
 use super::{Gate, Here, Outbox};
 use crate::meta::{Answer, Query};
 use crate::node::io::{Conn, Output};
@@ -33,7 +33,7 @@ impl Gate {
             self.ask_leader(Question { asker, who, session, cred, query, _charge: charge }, here, out);
         } else {
             let until = here.mono() + TOKENS_WITHIN_US;
-            self.answer_or_pass_on((conn, id, wants), (cred, query, charge, None), until, here, out);
+            self.answer_or_pass_on((conn, id, wants), Charged { cred, query, charge }, None, until, here, out);
         }
     }
 
@@ -42,26 +42,28 @@ impl Gate {
     fn answer_or_pass_on(
         &mut self,
         (conn, id, wants): (Conn, u64, Wants),
-        (cred, query, charge, draft): (Cred, Query, Charge, Option<Box<Draft>>),
+        question: Charged,
+        draft: Option<Box<Draft>>,
         until: u64,
         here: &Here,
         out: &mut Outbox,
     ) {
-        let waits = matches!(&query, Query::ReadDir(list) if list.attrs) && here.mono() < until;
+        let Charged { cred, query, .. } = &question;
+        let waits = matches!(query, Query::ReadDir(list) if list.attrs) && here.mono() < until;
         // Only the leader refuses, because the state here may lag.
-        let caller = here.state.asker(here.principal(conn), &cred, &query, &mut out.load).map_err(|_| None);
+        let caller = here.state.asker(here.principal(conn), cred, query, &mut out.load).map_err(|_| None);
         let keep = wants != Wants::Answer;
-        match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, &query, keep), draft, here, out)) {
+        match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, query, keep), draft, here, out)) {
             Ok((reply, facts)) => out.tell(conn, ToMount::Answer { id, reply, facts }),
             Err(Some(draft)) if waits => {
-                self.questions.listings.push(Listing { conn, id, wants, cred, query, charge, draft, until });
+                self.questions.listings.push(Listing { conn, id, wants, question, draft, until });
             }
             Err(_) if wants == Wants::Copies => {
                 out.tell(conn, ToMount::Answer { id, reply: IN_VAIN, facts: Vec::new() })
             }
             Err(_) => {
                 if here.consensus.leader().is_some() {
-                    self.questions.pass_on(conn, id, cred, query, charge);
+                    self.questions.pass_on(conn, id, question);
                     self.ask_leader_for(conn, here, out);
                 }
             }
@@ -90,8 +92,8 @@ impl Gate {
             |listing: &Listing| here.mono() >= listing.until || has_lease && listing.draft.lacks.iter().all(has);
         let (ready, waiting) = std::mem::take(&mut self.questions.listings).into_iter().partition(is_ready);
         self.questions.listings = waiting;
-        for Listing { conn, id, wants, cred, query, charge, draft, until } in ready {
-            self.answer_or_pass_on((conn, id, wants), (cred, query, charge, Some(draft)), until, here, out);
+        for Listing { conn, id, wants, question, draft, until } in ready {
+            self.answer_or_pass_on((conn, id, wants), question, Some(draft), until, here, out);
         }
     }
 

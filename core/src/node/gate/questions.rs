@@ -1,6 +1,6 @@
 //! Questions that wait: on the leader, until it may answer; on other nodes, until the leader has answered.
 
-use super::quota::{Charge, QUESTION_BYTES, QUESTIONS_BYTES_MAX};
+use super::quota::{Charge, Charged, QUESTION_BYTES, QUESTIONS_BYTES_MAX};
 use crate::meta::{Fact, Query};
 use crate::node::io::Conn;
 use crate::session::Reply;
@@ -37,9 +37,7 @@ pub(super) struct Listing {
     pub(super) conn: Conn,
     pub(super) id: u64,
     pub(super) wants: Wants,
-    pub(super) cred: Cred,
-    pub(super) query: Query,
-    pub(super) charge: Charge,
+    pub(super) question: Charged,
     pub(super) draft: Box<Draft>,
     /// The leader is asked if the tokens have not come by then.
     pub(super) until: u64,
@@ -59,7 +57,7 @@ pub(in crate::node) struct Draft {
 struct Passing {
     at_leader: usize,
     /// Those that were not sent yet, by the mount's own ids.
-    behind: VecDeque<(u64, Cred, Query, Charge)>,
+    behind: VecDeque<(u64, Charged)>,
 }
 
 /// A mount's question, under the mount's own id, and when it was passed on.
@@ -108,21 +106,21 @@ impl Questions {
     }
 
     /// Takes a question for the leader. It is sent when [`Self::next_of`] returns it.
-    pub(super) fn pass_on(&mut self, conn: Conn, id: u64, cred: Cred, query: Query, charge: Charge) {
+    pub(super) fn pass_on(&mut self, conn: Conn, id: u64, question: Charged) {
         let passing = self.passing.entry(conn).or_default();
         if passing.behind.len() < BEHIND_MAX {
-            passing.behind.push_back((id, cred, query, charge));
+            passing.behind.push_back((id, question));
         }
     }
 
     /// Returns the next question of this mount that the leader may get now, with the question's id there.
     pub(super) fn next_of(&mut self, conn: Conn, now: u64) -> Option<(u64, Cred, Query)> {
         let passing = self.passing.get_mut(&conn).filter(|passing| passing.at_leader < AT_LEADER_MAX)?;
-        let (id, cred, query, _charge) = passing.behind.pop_front()?;
+        let (id, Charged { cred, query, charge }) = passing.behind.pop_front()?;
         passing.at_leader += 1;
         let own = self.next;
         self.next += 1;
-        self.asked.insert(own, Asked { conn, id, at: now, _charge });
+        self.asked.insert(own, Asked { conn, id, at: now, _charge: charge });
         Some((own, cred, query))
     }
 
@@ -172,9 +170,10 @@ mod tests {
     const ONE: Conn = Conn(2);
 
     fn ask(questions: &mut Questions, conn: Conn, ids: std::ops::Range<u64>) {
-        ids.for_each(|id| {
-            questions.pass_on(conn, id, Cred::ROOT, GetAttr { ino: Ino::ROOT }.into(), Charge::default())
-        });
+        for id in ids {
+            let query = GetAttr { ino: Ino::ROOT }.into();
+            questions.pass_on(conn, id, Charged { cred: Cred::ROOT, query, charge: Charge::default() });
+        }
     }
 
     fn sent(questions: &mut Questions, conn: Conn, now: u64) -> Vec<u64> {

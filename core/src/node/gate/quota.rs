@@ -3,6 +3,7 @@
 //! A question may name 65,536 groups, so the number of questions says little about their size. Each question carries a
 //! [`Charge`] from its arrival until it is answered or dropped, in whichever queue it waits.
 
+use crate::meta::Query;
 use crate::types::{Cred, Principal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,6 +21,13 @@ pub(super) struct Quota(BTreeMap<Principal, Arc<AtomicUsize>>);
 /// The bytes of one question. They count until this is dropped. An operator's question costs nothing.
 #[derive(Default)]
 pub(super) struct Charge(Option<(Arc<AtomicUsize>, usize)>);
+
+/// A question with its caller and its charge.
+pub(super) struct Charged {
+    pub(super) cred: Cred,
+    pub(super) query: Query,
+    pub(super) charge: Charge,
+}
 
 impl Quota {
     /// Charges a question to its principal. Returns `None` if the question does not fit.

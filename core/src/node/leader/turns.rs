@@ -59,12 +59,8 @@ impl Turns {
                 }
                 line.push_back(item);
             }
-            Item::EndSession(session) | Item::RevokeSome { session, .. } => {
-                let line = self.lines.get_mut(session).unwrap_or(&mut self.own);
-                if !matches!(item, Item::EndSession(_)) || !line.contains(&item) {
-                    line.push_back(item);
-                }
-            }
+            Item::EndSession(session) if self.line_of(*session).contains(&item) => {}
+            Item::EndSession(session) | Item::RevokeSome { session, .. } => self.line_of(*session).push_back(item),
             Item::OpenSessionOf { who, .. } => {
                 let is_theirs = |queued: &&Item| matches!(queued, Item::OpenSessionOf { who: of, .. } if of == who);
                 if self.own.iter().filter(is_theirs).count() < OPENINGS_MAX {
@@ -73,6 +69,11 @@ impl Turns {
             }
             _ => self.own.push_back(item),
         }
+    }
+
+    /// Returns the line in which an item about a session comes after all its commands.
+    fn line_of(&mut self, session: SessionId) -> &mut VecDeque<Item> {
+        self.lines.get_mut(&session).unwrap_or(&mut self.own)
     }
 
     /// Takes as many items as go into one entry.
