@@ -34,6 +34,9 @@ struct Args {
     /// Let mounts work ahead
     #[arg(long)]
     ahead: bool,
+    /// Let calls time out
+    #[arg(long)]
+    soft: bool,
     /// Threads; every seed is run by one.
     #[arg(long, default_value_t = 1)]
     jobs: u64,
@@ -60,7 +63,8 @@ fn main() -> ExitCode {
         other => other.flatten(),
     };
     let (first, seeds) = args.seed.map_or((args.start, args.seeds), |seed| (seed, 1));
-    let plan = |seed| Plan { planted, guests: args.guests, trace: args.trace, ..Plan::new(seed, size) };
+    let plan =
+        |seed| Plan { planted, guests: args.guests, soft: args.soft, trace: args.trace, ..Plan::new(seed, size) };
     let plan = |seed| if args.ahead { plan(seed).working_ahead() } else { plan(seed) };
     std::panic::set_hook(Box::new(|_| {})); // a panic is reported as the seed's failure
     let began = Instant::now();
@@ -113,9 +117,9 @@ fn report_failure(verdict: &Verdict, args: &Args) {
     }
     println!("seed {} FAILS: {}", verdict.seed, failure.what);
     let planted = args.planted.as_ref().map(|p| format!(" --planted {p}")).unwrap_or_default();
-    let guests = if args.guests { " --guests" } else { "" };
-    let ahead = if args.ahead { " --ahead" } else { "" };
-    println!("replay: cargo sim --seed {} --size {}{planted}{guests}{ahead} --trace\n", verdict.seed, args.size);
+    let flags = [(args.guests, " --guests"), (args.ahead, " --ahead"), (args.soft, " --soft")];
+    let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
+    println!("replay: cargo sim --seed {} --size {}{planted}{flags} --trace\n", verdict.seed, args.size);
 }
 
 fn table(stats: &Stats, ran: u64, failed: u64, seconds: f64) {

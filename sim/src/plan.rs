@@ -4,6 +4,7 @@ use crate::nodes::{FIRST, LAST};
 use crate::planted::Planted;
 use crate::rng::mix;
 use baton_core::protocol::DELEGATES;
+use baton_core::types::{Members, NodeId};
 
 /// The size of a disk that never gets full by itself.
 pub(crate) const ROOMY: u64 = 1 << 40;
@@ -36,6 +37,8 @@ pub struct Plan {
     pub disk: u64,
     /// Mounts are invited and removed all the time.
     pub guests: bool,
+    /// Most mounts are soft, with a timeout of a few seconds.
+    pub soft: bool,
     /// Mounts work ahead, on a cluster whose version and disks allow it.
     pub ahead: bool,
     /// If they do, one act in this many leaves the home directory of its mount.
@@ -69,6 +72,7 @@ impl Plan {
             disk: [300_000, 2_000_000, ROOMY][draw(8, 3) as usize],
             quiet_us: [200_000, 1_000_000, 5_000_000][draw(9, 3) as usize],
             guests: false,
+            soft: false,
             ahead: false,
             roams: [5, 25, 100][draw(11, 3) as usize],
             locks_at_home: false,
@@ -76,6 +80,10 @@ impl Plan {
             planted: None,
             trace: false,
         }
+    }
+
+    pub(crate) fn founders(&self) -> Members {
+        Members::founding((1..=self.nodes as u64).map(|id| (NodeId(id), format!("founder:{id}"))))
     }
 
     /// Returns this plan with mounts that work ahead.

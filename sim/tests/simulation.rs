@@ -94,6 +94,18 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
 }
 
 #[test]
+fn calls_that_time_out_leave_no_old_copies_and_no_locks() {
+    let mut total = Stats::default();
+    for seed in 1..=12 {
+        let plan = Plan { soft: true, ..Plan::new(seed, Size::Small) };
+        let verdict = run(if seed % 2 == 0 { plan.working_ahead() } else { plan });
+        total.add(&verdict.stats);
+        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
+    }
+    assert!(total.faults["call timed out"] > 0, "{:?}", total.faults);
+}
+
+#[test]
 fn each_mistake_in_working_ahead_is_seen() {
     for planted in Planted::AHEAD {
         let plan = |seed| Plan { planted: Some(planted), ..Plan::new(seed, Size::Small).working_ahead() };

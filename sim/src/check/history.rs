@@ -147,7 +147,7 @@ pub enum Act {
 /// The result of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Saw {
-    /// Unknown: the call may have taken effect or not, because the mount was fenced or died, or the call never ended.
+    /// Unknown: the call may have taken effect or not, because it timed out or never ended, or its mount was fenced.
     Nothing,
     Failed(Errno),
     Done,

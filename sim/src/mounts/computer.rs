@@ -11,10 +11,10 @@ use crate::names::{LOG, home_of};
 use crate::planted::Planted;
 use crate::programs::{Held, Pending, Process, as_fcntl, call_of, is_for_anyone, look_at, saw};
 use crate::scene::{Event, Fault, Scene};
-use baton_core::meta::Op;
 use baton_core::meta::ops::GetAttr;
+use baton_core::meta::{Answer, Op};
 use baton_core::mount::{Call, CallId, Done, Forget, Handle, Input, Valid};
-use baton_core::types::{Cred, Errno, Ino, SessionId};
+use baton_core::types::{Cred, Errno, Ino, Kind, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time in which a mount that was frozen notices that its lease has expired, and makes its kernel forget pages.
@@ -398,7 +398,12 @@ impl Computer {
         outcome: Outcome,
         valid: Option<Valid>,
     ) {
-        let (process, saw) = (&mut self.processes[at], saw(act, &outcome));
+        let (process, began) = (&mut self.processes[at], scene.evidence.history.records[entry].began);
+        // A call that times out at once has sent nothing. Too many unknown outcomes keep the checkers from deciding.
+        let is_unsent = outcome == Err(Errno::ETIMEDOUT) && began == scene.now && !matches!(act, Act::Lock { .. });
+        let is_old = valid == Some(Valid::default()) && shell.may_have_given_up(began, scene.now);
+        let shows_nothing = is_unsent && !process.audits() || is_old && finds_directory(act, &outcome);
+        let saw = if shows_nothing { Saw::Failed(Errno::ETIMEDOUT) } else { saw(act, &outcome) };
         process.learn(act, &saw, outcome.ok());
         if let Some(valid) = valid {
             process.opened(act, &saw, valid);
@@ -455,4 +460,10 @@ impl Computer {
         }
         text
     }
+}
+
+/// Whether a lookup has found a directory. After a timeout, the mount shows one as the kernel knew it (docs/semantics).
+fn finds_directory(act: &Act, outcome: &Outcome) -> bool {
+    matches!(act, Act::Lookup { .. } | Act::Owner { .. })
+        && matches!(outcome, Ok(Done::Answer(Answer::Attr(attr))) if attr.kind == Kind::Directory)
 }

@@ -211,6 +211,7 @@ impl Mount {
                 let delay = scene.rng.delay(50);
                 scene.after(delay, Event::Groups(mount, incarnation, call));
             }
+            Output::Slow(slow) if slow.gives_up => scene.count("call timed out"),
             Output::Slow(_) => scene.count("slow call"),
             Output::LocksBroken { .. } => scene.count("told of broken locks"),
             Output::Ahead(call) => self.computer.worked_ahead(scene, session.unwrap_or_default(), call),

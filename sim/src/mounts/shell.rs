@@ -23,6 +23,7 @@ pub(super) struct Shell {
     heard: u64,
     /// The time at which the last lease on copies came.
     pub(super) leased_at: u64,
+    patience: Patience,
     mistakes: Mistakes,
 }
 
@@ -42,6 +43,7 @@ impl Shell {
             stream: None,
             heard: 0,
             leased_at: 0,
+            patience: Patience::default(),
             mistakes: Mistakes::default(),
         }
     }
@@ -50,7 +52,11 @@ impl Shell {
         let mount = self.mount;
         let client = scene.guests.get(&mount).map_or(format!("host{mount}:/mnt"), |guest| format!("guest {guest}"));
         let nonce = scene.rng.next();
-        let machine = self.machine.insert(MountMachine::new(Config { client, nonce, patience: Patience::default() }));
+        self.patience = match nonce % 5 {
+            seconds @ 1..=4 if scene.plan.soft => Patience { lasts: seconds * 1_000_000, soft: true },
+            _ => Patience::default(),
+        };
+        let machine = self.machine.insert(MountMachine::new(Config { client, nonce, patience: self.patience }));
         if nonce.is_multiple_of(4) {
             // This cache has room for a few files only, so copies go back all the time.
             machine.set_caching(Caching { bytes: 6_000, ..Caching::default() });
@@ -118,6 +124,12 @@ impl Shell {
 
     pub(super) fn clock(&self) -> &Clock {
         &self.clock
+    }
+
+    /// Whether the mount may have given up on a call that began at this time.
+    pub(super) fn may_have_given_up(&self, began: u64, now: u64) -> bool {
+        let is_over = self.clock.mono(now) - self.clock.mono(began) >= self.patience.lasts;
+        self.patience.soft && (is_over || self.machine.as_ref().is_some_and(MountMachine::is_cluster_silent))
     }
 
     /// Steps the machine, and returns its outputs.

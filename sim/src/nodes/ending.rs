@@ -45,7 +45,10 @@ impl Nodes {
             self.all[node].disk.slices = old.slices.backup();
         }
         self.all[node].erased += 1;
-        // An operator who restarts the node asks the others for the list of nodes.
-        self.all[node].members = self.all.iter().filter_map(|other| other.members.clone()).max_by_key(|m| m.next);
+        // The operator starts a founder with its first command line, or asks the others for the list of nodes.
+        self.all[node].members = match node < scene.plan.nodes && scene.plan.seed.is_multiple_of(2) {
+            true => Some(scene.plan.founders()),
+            false => self.all.iter().filter_map(|other| other.members.clone()).max_by_key(|m| m.next),
+        };
     }
 }

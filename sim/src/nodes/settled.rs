@@ -101,6 +101,9 @@ fn whole(nodes: &Nodes, plan: &Plan, alive: &[SessionId], state: BTreeMap<Key, V
             Key::Orphan(Ino(ino)) => {
                 return Err(Unsettled::NotYet(format!("orphan {ino} still exists, though nobody has it open")));
             }
+            Key::Locks(Ino(ino)) => {
+                return Err(Unsettled::NotYet(format!("object {ino} is locked, though nobody has it open")));
+            }
             Key::Cover(Ino(ino), _) => {
                 return Err(Unsettled::NotYet(format!("the old extents of file {ino} are not freed")));
             }

@@ -21,9 +21,8 @@ impl Nodes {
     /// Makes and starts the nodes that found the cluster.
     pub(crate) fn founding(scene: &mut Scene) -> Nodes {
         let mut nodes = Nodes::default();
-        let founders = Members::founding((1..=scene.plan.nodes as u64).map(|id| (NodeId(id), format!("founder:{id}"))));
         for _ in 0..scene.plan.nodes {
-            nodes.add(scene, founders.clone());
+            nodes.add(scene, scene.plan.founders());
         }
         for node in 0..scene.plan.nodes {
             nodes.start(scene, node);

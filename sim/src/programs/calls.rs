@@ -142,7 +142,7 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, process: &Process) -> C
 /// Translates the outcome of a call for the checkers.
 pub(crate) fn saw(act: &Act, outcome: &Result<Done, Errno>) -> Saw {
     let done = match outcome {
-        Err(Errno::EIO) => return Saw::Nothing,
+        Err(Errno::EIO | Errno::ETIMEDOUT) => return Saw::Nothing,
         Err(Errno::ENODATA) if matches!(act, Act::GetXattr { .. }) => return Saw::Xattr(None),
         Err(errno) => return Saw::Failed(*errno),
         Ok(done) => done,
