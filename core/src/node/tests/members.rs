@@ -24,9 +24,21 @@ impl Cluster {
         id
     }
 
+    /// Removes a node for good, and ends it.
+    pub(super) fn removes(&mut self, node: NodeId) {
+        self.orders(MemberChange::Leave(node)).unwrap();
+        self.pass(500_000);
+        self.drained(&[node]);
+        self.pass(5_000_000);
+        // If there is a new leader, its shell reports the same.
+        self.drained(&[node]);
+        assert!(self.machine(self.leader()).here.consensus.members().was_removed(node), "node {node} is still there");
+        self.peers.remove(&node);
+    }
+
     /// Has the shells of all nodes that are there report that nobody needs the replicas on these nodes, and that they
     /// themselves lack none.
-    pub(super) fn drained(&mut self, nodes: &[NodeId]) {
+    fn drained(&mut self, nodes: &[NodeId]) {
         for _walk in 0..2 {
             for id in self.there() {
                 self.walks(id, 0, nodes);
@@ -264,17 +276,7 @@ fn a_node_that_was_away_finds_a_cluster_of_new_nodes() {
         cluster.joins(address);
     }
     for leaves in old.drain(..) {
-        cluster.orders(MemberChange::Leave(leaves)).unwrap();
-        cluster.pass(500_000);
-        cluster.drained(&[leaves]);
-        cluster.pass(5_000_000);
-        // If there is a new leader, its shell reports the same.
-        cluster.drained(&[leaves]);
-        assert!(
-            cluster.machine(cluster.leader()).here.consensus.members().was_removed(leaves),
-            "node {leaves} is still there"
-        );
-        cluster.peers.remove(&leaves);
+        cluster.removes(leaves);
     }
     cluster.orders(MemberChange::Stay(away)).unwrap();
     cluster.cut.clear();

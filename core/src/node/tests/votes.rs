@@ -3,19 +3,6 @@
 use super::*;
 use crate::types::MemberChange;
 
-impl Cluster {
-    /// Removes a node for good, and ends it.
-    fn removes(&mut self, node: NodeId) {
-        self.orders(MemberChange::Leave(node)).unwrap();
-        self.drained(&[node]);
-        self.pass(5_000_000);
-        // A new leader needs new walks.
-        self.drained(&[node]);
-        assert!(self.machine(self.leader()).here.consensus.members().was_removed(node));
-        self.peers.remove(&node);
-    }
-}
-
 /// A founder that lost its disk is configured with today's list of nodes. This does not count as a mistake in the first
 /// list.
 #[test]
