@@ -417,10 +417,7 @@ impl MountMachine {
                 self.delegations.are_offered |= delegates;
                 self.copies.lease.is_now(date, now);
             }
-            ToMount::Recall(objects) => {
-                self.delegations.others_change(&objects);
-                self.with_kernel(|kernel, mount| kernel.recalled(objects, mount));
-            }
+            ToMount::Recall(objects) => self.with_kernel(|kernel, mount| kernel.recalled(objects, mount)),
             ToMount::Again => self.session.asked_again(now, &mut self.out),
             ToMount::Reclaim(inos) => {
                 self.delegations.recalled(inos, now);

@@ -6,11 +6,14 @@
 //! That pause ends early after a streak of changes that no other mount has interrupted: these have cost more than a
 //! delegation by then. Each recall makes the streak four times as long, unless the delegation had paid off.
 //! A large directory costs more, so it takes a streak in proportion to its size.
+//!
+//! An object that mounts change in turn takes a streak even before its first recall. The mount finds the changes of
+//! others by the object's version, which is then higher than its own changes explain.
 
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::Op;
 use crate::meta::ops::SetAttr;
-use crate::types::Ino;
+use crate::types::{Ino, Version};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The time in which a second change counts.
@@ -68,6 +71,10 @@ struct Habit {
     streak: usize,
     /// The changes that were made ahead since the last recall.
     served: usize,
+    /// The highest version that this mount's changes explain, once the mount has seen one.
+    version: Option<Version>,
+    /// Whether another mount has changed the object since this mount's last long streak.
+    is_shared: bool,
 }
 
 impl Habits {
@@ -96,20 +103,28 @@ impl Habits {
         self.sweep.count(op, now);
         self.walk.count(op, now);
         let mut names = op.names();
+        for ino in names.iter().map(|(dir, _)| *dir).chain(op.changes_bytes_of()).chain(sets_attributes_of(op)) {
+            self.of.entry(ino).and_modify(|habit| habit.version = habit.version.map(Version::next));
+        }
         names.dedup_by_key(|(dir, _)| *dir);
         for ino in names.into_iter().map(|(dir, _)| dir).chain(op.changes_bytes_of()) {
             let Some(habit) = self.of.get_mut(&ino) else { continue };
             habit.streak += 1;
             habit.served += served;
+            habit.is_shared &= habit.streak < STREAK;
             if now < habit.quiet_until && habit.streak >= STREAK << (2 * (habit.recalls - 1)) {
                 habit.quiet_until = now;
             }
         }
     }
 
-    /// Notes that another mount changes an object.
-    pub(super) fn interrupted(&mut self, ino: Ino) {
-        self.of.entry(ino).and_modify(|habit| habit.streak = 0);
+    /// Notes the version of an object that this mount changes.
+    pub(super) fn saw(&mut self, ino: Ino, version: Version) {
+        let habit = self.of(ino);
+        if habit.version.is_some_and(|own| own < version) {
+            (habit.streak, habit.is_shared) = (0, true);
+        }
+        habit.version = habit.version.max(Some(version));
     }
 
     /// Whether an operation is probably followed by the same one for each name in its directory.
@@ -152,7 +167,7 @@ impl Habits {
         let at_once = self.is_in_a_sweep(op, now) || self.walked(op, now).is_some();
         let habit = self.of(ino);
         let is_second = now < std::mem::replace(&mut habit.changing_until, now + SECOND_CHANGE_US);
-        let asks = (is_second || at_once) && now >= habit.asked_until.max(habit.quiet_until);
+        let asks = (is_second || at_once) && !habit.is_shared && now >= habit.asked_until.max(habit.quiet_until);
         if asks {
             habit.asked_until = now + QUIET_US;
         }
@@ -317,12 +332,25 @@ mod tests {
     }
 
     #[test]
+    fn a_change_by_another_mount_puts_the_request_off_until_a_streak_has_followed() {
+        let changes_before_the_request = |by_others: u64| {
+            let mut habits = Habits::default();
+            let waits = |own: &u64| {
+                habits.saw(DIR, Version(own + by_others.min(*own)));
+                (!habits.asks_for(DIR, &mkdir(), 1)).then(|| change(&mut habits, 1)).is_some()
+            };
+            (0..100).take_while(waits).count()
+        };
+        assert_eq!([0, 1, 100].map(changes_before_the_request), [1, 1 + STREAK, 100]);
+    }
+
+    #[test]
     fn a_directory_that_another_mount_keeps_changing_is_left_alone_for_the_whole_time() {
         let mut habits = Habits::default();
         habits.leave_alone(DIR, 1);
-        for _ in 0..100 {
+        for round in 0..100 {
+            habits.saw(DIR, Version(round * STREAK as u64));
             change(&mut habits, STREAK - 1);
-            habits.interrupted(DIR);
         }
         assert!(habits.is_quiet(DIR, QUIET_US) && !habits.is_quiet(DIR, QUIET_US + 1));
     }

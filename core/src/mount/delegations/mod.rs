@@ -165,11 +165,6 @@ impl Delegations {
         self.habits.count_ahead(&replay.op, now);
     }
 
-    /// Notes that other mounts are about to change these objects.
-    pub(super) fn others_change(&mut self, objects: &[Object]) {
-        objects.iter().for_each(|object| self.habits.interrupted(object.ino()));
-    }
-
     /// Notes that this mount has made an object, which has no locks yet.
     fn has_made(&mut self, made: Option<Ino>, now: u64) {
         let Some(made) = made else { return };
@@ -225,6 +220,8 @@ impl Delegations {
                 self.numbers.push_back(first.0..first.0 + RESERVED_AT_ONCE);
                 self.reserves_from = now;
             }
+            // The mount has no copy of a file that a program keeps open and writes.
+            (Op::Write(_), Reply::Done(Answer::Written { attr, .. })) => self.habits.saw(attr.ino, attr.version),
             (Op::Reserve(_), _) => self.reserves_from = now + RESERVE_AGAIN_US,
             (_, Reply::Done(Answer::Delegated(ino))) => {
                 op.names().into_iter().for_each(|(dir, name)| self.hint(dir, name, *ino))

@@ -40,6 +40,9 @@ impl Delegations {
         if subject == Ino::ROOT || !self.may_grow(now) || self.records.holds(subject) && !takes_files {
             return None;
         }
+        if let Some(copy) = copies.cache.inode(subject).filter(|_| !self.records.holds(subject)) {
+            self.habits.saw(subject, copy.version);
+        }
         // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
         let lacks_names = !self.records.holds(subject) && op.changes_bytes_of().is_none();
         let names = if lacks_names { copies.cache.inode(subject)?.size as usize } else { 0 };
