@@ -270,7 +270,7 @@ impl Client {
             }
             calls.insert(id, waiting);
         }
-        self.drive(Input::Call { id, cred: self.rights().squash.of(&who.cred()), call });
+        self.drive(Input::Call { id, cred: self.rights().squash.of(&who.cred()), thread: who.thread(), call });
     }
 
     /// Runs a call and waits for its end, for callers with a thread of their own.

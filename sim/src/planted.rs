@@ -37,6 +37,8 @@ pub enum Planted {
     KernelKeeps,
     /// A kernel reports that it forgot something before it does.
     EarlyForgot,
+    /// A kernel names the same thread for the calls of all programs.
+    ThreadsMixedUp,
     /// A kernel keeps the names of a listing for a second longer than it may.
     ListedNamesKept,
     /// A kernel keeps the attributes of a listing for a second longer than it may.
@@ -98,7 +100,7 @@ pub enum Planted {
 }
 
 impl Planted {
-    pub const ALL: [Planted; 32] = [
+    pub const ALL: [Planted; 33] = [
         Planted::EarlyPersisted,
         Planted::StaleReader,
         Planted::SliceNotStored,
@@ -115,6 +117,7 @@ impl Planted {
         Planted::LateFacts,
         Planted::KernelKeeps,
         Planted::EarlyForgot,
+        Planted::ThreadsMixedUp,
         Planted::ListedNamesKept,
         Planted::ListedAttributesKept,
         Planted::ListingUncovered,
@@ -168,6 +171,7 @@ impl Planted {
             Planted::LateFacts => "late-facts",
             Planted::KernelKeeps => "kernel-keeps",
             Planted::EarlyForgot => "early-forgot",
+            Planted::ThreadsMixedUp => "threads-mixed-up",
             Planted::ListedNamesKept => "listed-names-kept",
             Planted::ListedAttributesKept => "listed-attributes-kept",
             Planted::ListingUncovered => "listing-uncovered",

@@ -1,6 +1,6 @@
 //! The types at the machine's edge: what the shell gives to a mount, and what the shell is to do.
 
-use super::call::{Call, CallId, Done};
+use super::call::{Call, CallId, Done, Thread};
 use super::told::{Forget, Valid};
 use crate::session::{ToMount, ToNode};
 use crate::types::{Cred, Errno, Ino, NodeId, SliceId};
@@ -12,6 +12,8 @@ pub enum Input {
     Call {
         id: CallId,
         cred: Cred,
+        /// The thread that makes the call, if the kernel names it.
+        thread: Option<Thread>,
         call: Call,
     },
     /// The stream to a node is open: the mount may greet.

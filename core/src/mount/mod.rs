@@ -57,7 +57,7 @@ mod told;
 mod under_way;
 mod xattrs;
 
-pub use call::{Call, CallId, Done, Handle};
+pub use call::{Call, CallId, Done, Handle, Thread};
 pub use io::{Caching, Config, Durable, Input, Output, Patience, SliceFault, SlicePart, Slow, Stats};
 pub use told::{Forget, Pages, Part, Valid};
 
@@ -156,7 +156,7 @@ impl MountMachine {
         self.delegations.check_lease(self.copies.lease.until(), now);
         match input {
             Input::Tick => self.tick(),
-            Input::Call { id, cred, call } => self.begin(id, cred, call),
+            Input::Call { id, cred, thread, call } => self.begin(id, cred, thread, call),
             Input::Linked => self.session.linked(now, &mut self.out),
             Input::Unlinked => self.session.unlinked(),
             Input::Node(message) => self.node_says(message),
@@ -227,7 +227,7 @@ impl MountMachine {
 
 /// The way of a call: begin, run, fetch, run again, and finish.
 impl MountMachine {
-    fn begin(&mut self, id: CallId, cred: Cred, call: Call) {
+    fn begin(&mut self, id: CallId, cred: Cred, thread: Option<Thread>, call: Call) {
         self.calls.made(id);
         if let Call::Release(handle) = call {
             self.release(handle);
@@ -236,8 +236,8 @@ impl MountMachine {
         if let Some(outcome) = self.locks.settle(&call).or_else(|| self.settle_sync(&call)) {
             return self.respond(id, outcome, Valid::default());
         }
-        self.kernel.call_begins(id, &call, self.now);
-        self.calls.begin(id, cred, call, self.now);
+        self.calls.begin(id, Running::new(cred, thread, call, self.now));
+        self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));
         self.go_on(id, |_| Next::Run);
     }
 

@@ -23,6 +23,8 @@ struct Script {
     mount: MountMachine,
     now: u64,
     calls: u64,
+    /// The thread that makes the next calls.
+    thread: Option<Thread>,
     /// The nonce of the mount's newest greeting.
     nonce: u64,
     out: Vec<Output>,
@@ -35,7 +37,7 @@ impl Script {
 
     fn patient(patience: Patience) -> Script {
         let config = Config { client: "host:/mnt".into(), nonce: 7, patience };
-        Script { mount: MountMachine::new(config), now: 1_000_000, calls: 0, nonce: 0, out: Vec::new() }
+        Script { mount: MountMachine::new(config), now: 1_000_000, calls: 0, thread: None, nonce: 0, out: Vec::new() }
     }
 
     /// A mount that has session 1.
@@ -80,7 +82,7 @@ impl Script {
     fn call(&mut self, call: Call) -> CallId {
         self.calls += 1;
         let id = CallId(self.calls);
-        self.give(Input::Call { id, cred: Cred { uid: 1, gid: 1, groups: None }, call });
+        self.give(Input::Call { id, cred: Cred { uid: 1, gid: 1, groups: None }, thread: self.thread, call });
         id
     }
 

@@ -43,15 +43,15 @@ impl Calls {
         self.last = self.last.max(id);
     }
 
-    pub(super) fn begin(&mut self, id: CallId, cred: Cred, call: Call, now: u64) {
-        self.running.insert(id, Running::new(cred, call, now));
+    pub(super) fn begin(&mut self, id: CallId, running: Running) {
+        self.running.insert(id, running);
     }
 
     /// Begins a call that no program made and nobody waits for.
     pub(super) fn begin_own(&mut self, call: Call, now: u64) -> CallId {
         let id = CallId(OWN_CALLS + self.own);
         self.own += 1;
-        self.begin(id, Cred::ROOT, call, now);
+        self.begin(id, Running::new(Cred::ROOT, None, call, now));
         id
     }
 

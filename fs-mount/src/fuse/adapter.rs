@@ -139,7 +139,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     /// search the directory, as for any file system. A second check would be wrong if the kernel asks for itself, to
     /// open a file by its handle or to revalidate a cached name. If a revalidation were refused, the kernel would
     /// detach everything that is mounted on that name.
-    fn lookup(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         match lookup_name(name) {
             Err(errno) => reply.refuse(errno),
             Ok(name) => {
@@ -148,7 +148,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
                     Some(other) => answer::found(reply, other, Kept::default()),
                     None => answer::found(reply, result, kept),
                 };
-                self.call(Who::KERNEL, ask(root.lookup(parent, name)), Box::new(done));
+                self.call(who(request).as_kernel(), ask(root.lookup(parent, name)), Box::new(done));
             }
         }
     }

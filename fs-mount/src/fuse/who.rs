@@ -1,6 +1,7 @@
 //! The process that made a request, and its groups.
 
 use baton_core::limits::GROUPS_MAX;
+use baton_core::mount::Thread;
 use baton_core::types::Cred;
 
 /// The process that made a request, as the request names it; `pid` is the number of the thread that asks. The request
@@ -15,8 +16,14 @@ pub struct Who {
 }
 
 impl Who {
-    /// The kernel, asking for itself.
-    pub const KERNEL: Who = Who { uid: 0, gid: 0, pid: 0 };
+    /// Returns the same thread with the kernel's own credentials.
+    pub fn as_kernel(self) -> Who {
+        Who { uid: 0, gid: 0, ..self }
+    }
+
+    pub fn thread(self) -> Option<Thread> {
+        (self.pid != 0).then_some(Thread(self.pid))
+    }
 
     /// Returns the credentials without the groups, for an operation's first try.
     pub fn cred(self) -> Cred {

@@ -13,7 +13,7 @@ use crate::programs::{Held, Pending, Process, as_fcntl, call_of, is_for_anyone, 
 use crate::scene::{Event, Fault, Scene};
 use baton_core::meta::ops::GetAttr;
 use baton_core::meta::{Answer, Op};
-use baton_core::mount::{Call, CallId, Done, Forget, Handle, Input, Valid};
+use baton_core::mount::{Call, CallId, Done, Forget, Handle, Input, Thread, Valid};
 use baton_core::types::{Cred, Errno, Ino, Kind, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -297,7 +297,12 @@ impl Computer {
         let (mount, id) = (self.mount, self.new_call());
         scene.line(|| format!("mount {mount} process {at} calls {} {}", id.0, call.name()));
         self.calls.insert(id, at);
-        Input::Call { id, cred, call }
+        let thread = match scene.plan.planted {
+            Some(Planted::ThreadsMixedUp) => Some(Thread(0)),
+            // The kernel does not name the threads of another pid namespace.
+            _ => (!self.processes[at].client.is_multiple_of(4)).then_some(Thread(at as u32)),
+        };
+        Input::Call { id, cred, thread, call }
     }
 
     /// Makes an operator's command a call. No process waits for it.
@@ -305,7 +310,7 @@ impl Computer {
         let (mount, id) = (self.mount, self.new_call());
         scene.line(|| format!("an operator does {op:?} at mount {mount}"));
         self.orders.insert(id);
-        Input::Call { id, cred: Cred::ROOT, call: Call::Do(op) }
+        Input::Call { id, cred: Cred::ROOT, thread: None, call: Call::Do(op) }
     }
 
     fn new_call(&mut self) -> CallId {

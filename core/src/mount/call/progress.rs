@@ -2,7 +2,7 @@
 
 use super::code::{End, run};
 use super::flow::{Flow, Got, Halt, Want};
-use super::{Call, CallId, Done};
+use super::{Call, CallId, Done, Thread};
 use crate::meta::locks::InTheWay;
 use crate::meta::ops::{Write, WriteData};
 use crate::meta::{Answer, Op, Query};
@@ -33,6 +33,7 @@ pub(crate) enum Next {
 /// A call under way.
 pub(crate) struct Running {
     pub(crate) cred: Cred,
+    pub(crate) thread: Option<Thread>,
     pub(crate) call: Call,
     /// Everything that came so far, in the order in which the code asks for it.
     known: Vec<Got>,
@@ -62,9 +63,10 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    pub(crate) fn new(cred: Cred, call: Call, began: u64) -> Running {
+    pub(crate) fn new(cred: Cred, thread: Option<Thread>, call: Call, began: u64) -> Running {
         Running {
             cred,
+            thread,
             call,
             known: Vec::new(),
             want: None,

@@ -44,8 +44,6 @@ pub(crate) struct Times {
     pub(crate) until: u64,
     /// The time until which the kernel may know something that it cannot be told to forget.
     pub(crate) sure_until: u64,
-    /// The time of the last answer to a lookup of this name.
-    pub(crate) answered: u64,
 }
 
 impl Times {

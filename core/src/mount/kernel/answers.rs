@@ -1,5 +1,5 @@
-//! The end of a call, as the kernel sees it: whether the answer may go out yet, for how long the kernel may keep it,
-//! and what the kernel has afterwards.
+//! A call as the kernel sees it: whether the answer may go out yet, for how long the kernel may keep it, and what the
+//! kernel has afterwards.
 
 use super::owners::let_kernel_keep_name;
 use super::{Context, Kernel, QUIET_US};
@@ -15,6 +15,15 @@ const CLOCKS_DIFFER_US: u64 = 50_000;
 const NAME_US: u64 = 100_000;
 
 impl Kernel {
+    /// Notes a program's new call, and sends the notice that has waited for its thread.
+    pub(crate) fn call_begins(&mut self, id: CallId, mount: &mut Context<'_>) {
+        let Some(Running { thread, call, .. }) = mount.programs.calls.get(id) else { return };
+        self.call_uses_pages(id, call, mount.now);
+        if self.lookups.call_begins(*thread, call).is_some_and(|name| self.leaving.contains_key(&name)) {
+            self.tell(mount);
+        }
+    }
+
     /// Whether a call that is about to end has to wait until the kernel has forgotten the old place of a directory.
     pub(crate) fn hold_back(&mut self, id: CallId, running: &mut Running, end: &End, now: u64) -> bool {
         matches!(end, End::Done(done) if self.locations.hold_back(id, running, done, now))
@@ -43,7 +52,18 @@ impl Kernel {
                 }
                 _ => Valid::default(),
             },
-            Call::Ask(query) => validity(query, found, mount.copies, mount.now),
+            Call::Ask(Query::GetAttr(get)) => {
+                let attr = mount.copies.let_kernel_keep(&Object::Whole(get.ino), u64::MAX / 2, mount.now);
+                Valid { attr, ..Valid::default() }
+            }
+            Call::Ask(lookup @ Query::Lookup(_)) => {
+                let Some(name) = lookup.about() else { return Valid::default() };
+                let valid = validity_of_name(&name, found, mount.copies, mount.now);
+                if valid.entry > 0 {
+                    self.lookups.answered(name, running.thread, mount.now);
+                }
+                valid
+            }
             Call::Open { write: false, .. } => match outcome {
                 // The kernel asks for each listing, because only a new one renews the times of its entries.
                 Ok(End::Opened(attr)) if attr.kind == Kind::File => {
@@ -91,18 +111,6 @@ impl Kernel {
     }
 }
 
-/// Returns for how long the kernel may keep the answer to a question that was answered under copies. `found` is the
-/// object that the answer shows, if there is one.
-fn validity(query: &Query, found: Option<Ino>, copies: &mut Copies, now: u64) -> Valid {
-    match (query, query.about()) {
-        (Query::GetAttr(_), Some(whole)) => {
-            Valid { attr: copies.let_kernel_keep(&whole, u64::MAX / 2, now), ..Valid::default() }
-        }
-        (Query::Lookup(_), Some(name)) => validity_of_name(&name, found, copies, now),
-        _ => Valid::default(),
-    }
-}
-
 /// Returns for how long the kernel may keep a name, and the attributes of the object that it stands for.
 fn validity_of_name(name: &Object, found: Option<Ino>, copies: &mut Copies, now: u64) -> Valid {
     let longest = longest(name, copies, now);
@@ -117,7 +125,5 @@ fn validity_of_name(name: &Object, found: Option<Ino>, copies: &mut Copies, now:
 
 /// Returns for how long the kernel may know a name: the longer, the longer nobody has asked the name back.
 fn longest(name: &Object, copies: &mut Copies, now: u64) -> u64 {
-    let Some(times) = copies.cache.use_copy(name, now) else { return NAME_US };
-    times.answered = now;
-    NAME_US.max((now - times.since) / 2)
+    copies.cache.use_copy(name, now).map_or(NAME_US, |times| NAME_US.max((now - times.since) / 2))
 }

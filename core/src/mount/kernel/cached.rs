@@ -47,11 +47,11 @@ impl Kernel {
         }
     }
 
-    /// Notes a new call, for which the kernel may have pages locked.
+    /// Notes a new call if the kernel has pages locked for it.
     ///
     /// A read of pages that are being forgotten still belongs to the leaving copy. A mapped write may have to wait for
     /// this mount's own copy, so the file's pages stay for a while without one (docs/semantics).
-    pub(crate) fn call_begins(&mut self, id: CallId, call: &Call, now: u64) {
+    pub(super) fn call_uses_pages(&mut self, id: CallId, call: &Call, now: u64) {
         if let Some((ino, part)) = call.reads_pages()
             && self.pages.is_forgetting(ino, part)
             && let Some(leaving) = self.leaving.get_mut(&Object::Whole(ino))

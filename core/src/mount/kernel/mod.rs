@@ -16,8 +16,8 @@
 //!
 //! The kernel checks permissions by itself (`default_permissions`). [`owners`] says what follows from that for names,
 //! and [`own`] what becomes of copies when this mount itself changes something. [`answers`] says what the kernel learns
-//! with each answer, and [`listings`] with a listing. [`pages`] keeps the bytes that it has, and [`locations`] the
-//! directories.
+//! with each answer, and [`listings`] with a listing. [`lookups`] has the answers that are on their way, [`pages`] the
+//! bytes that the kernel has, and [`locations`] the directories.
 //!
 //! Invariant: the kernel's times end before the lease, and an object is returned only when they are over, or the kernel
 //! let go of it.
@@ -29,6 +29,7 @@ mod delegated;
 mod leaving;
 mod listings;
 mod locations;
+mod lookups;
 mod own;
 mod owners;
 mod pages;
@@ -47,12 +48,10 @@ use crate::types::{Ino, Name, Object};
 use leaving::Leaving;
 use listings::Listings;
 use locations::Locations;
+use lookups::Lookups;
 use pages::Pages as KernelPages;
 use std::collections::BTreeMap;
 
-/// The time in which a program takes the answer to its lookup. If the kernel keeps the name, the answer starts the
-/// name's time again, so the notice to forget it must not come earlier.
-const ANSWER_US: u64 = 50_000;
 /// The time between two sweeps, as a rule and while the cache is nearly full.
 const SWEEP_US: u64 = 1_000_000;
 const SWEEP_FULL_US: u64 = 50_000;
@@ -68,6 +67,7 @@ pub(super) struct Kernel {
     pages: KernelPages,
     locations: Locations,
     listings: Listings,
+    lookups: Lookups,
     /// The objects that this mount itself changed a moment ago, and when the last reply came.
     changed: BTreeMap<Ino, u64>,
     /// The objects that a command under way changes although its call has timed out, each with the last such call.
@@ -138,16 +138,10 @@ impl Kernel {
         let held = mount.copies.cache.remove(object);
         let (since, held) = (held.as_ref().map(|held| held.times.since), held.unwrap_or_default());
         let mut until = held.times.until.max(held.times.sure_until).max(comes);
-        let (mut tell_at, mut pages) = (0, 0);
+        let mut pages = 0;
         let tell = match object {
             Object::Rights(_) => None,
-            Object::Entry(dir, name) => {
-                let forget = self.forget_name(*dir, name, held.found(), mount);
-                if matches!(forget, Forget::UsedName(..)) {
-                    tell_at = held.times.answered + ANSWER_US;
-                }
-                Some(forget)
-            }
+            Object::Entry(dir, name) => Some(self.forget_name(*dir, name, held.found(), mount)),
             Object::Whole(ino) => {
                 if self.pages.may_have(*ino, mount.programs) {
                     // Pages have no time of their own, but the node waits no longer than the lease.
@@ -167,7 +161,7 @@ impl Kernel {
             not_before,
             forgot: false,
             tell,
-            tell_at,
+            tell_at: 0,
             names: names.clone(),
             reads: mount.programs.calls.last(),
             later_reads: 0,
@@ -202,12 +196,11 @@ impl Kernel {
     /// all that is mounted there.
     fn have_asked_again(&mut self, names: &[Object], mount: &mut Context<'_>) {
         for entry in names {
-            let Some(times) = mount.copies.cache.times(entry).filter(|times| times.until > mount.now) else { continue };
-            let tell_at = times.answered + ANSWER_US;
-            if self.take(entry, 0, mount)
+            if mount.copies.cache.times(entry).is_some_and(|times| times.until > mount.now)
+                && self.take(entry, 0, mount)
                 && let (Some(leaving), Object::Entry(dir, name)) = (self.leaving.get_mut(entry), entry)
             {
-                (leaving.tell, leaving.tell_at) = (Some(Forget::UsedName(*dir, name.clone())), tell_at);
+                leaving.tell = Some(Forget::UsedName(*dir, name.clone()));
             }
         }
     }
@@ -217,8 +210,11 @@ impl Kernel {
     /// both would wait for ever.
     pub(super) fn tell(&mut self, mount: &mut Context<'_>) {
         self.locations.tell_kernel(mount.programs.calls, mount.out);
-        for leaving in self.leaving.values_mut() {
-            mount.out.extend(leaving.notice(mount.programs.calls, mount.now).map(Output::Forget));
+        for (object, leaving) in &mut self.leaving {
+            let is_early = matches!(leaving.tell, Some(Forget::UsedName(..))) && self.lookups.have(object, mount.now);
+            if !is_early {
+                mount.out.extend(leaving.notice(mount.programs.calls, mount.now).map(Output::Forget));
+            }
         }
     }
 }
@@ -285,6 +281,7 @@ impl Kernel {
     }
 
     pub(super) fn tick(&mut self, mount: &mut Context<'_>) {
+        self.lookups.sweep(mount.now);
         self.tell(mount);
         let over = self.leaving.iter().filter(|(object, leaving)| self.is_over(object, leaving, mount));
         let over: Vec<Object> = over.map(|(object, _)| object.clone()).collect();

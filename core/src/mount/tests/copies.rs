@@ -296,6 +296,26 @@ fn an_owner_changes_when_the_kernel_looks_up_the_names_again() {
 }
 
 #[test]
+fn a_notice_waits_until_each_thread_that_has_looked_the_name_up_has_made_another_call() {
+    let mut s = Script::leased(&lookup("f"));
+    s.thread = Some(Thread(1));
+    s.learn(&lookup("f"), of_name("f"));
+    s.thread = Some(Thread(2));
+    assert!(s.knows(&lookup("f")));
+    s.says(ToMount::Recall(vec![RIGHTS]));
+    let mut is_told_after = |thread, call| {
+        s.thread = Some(Thread(thread));
+        s.call(call);
+        s.forgets().contains(&Forget::UsedName(Ino::ROOT, name("f")))
+    };
+    let (ask, read) =
+        (Call::Ask(GetAttr { ino: Ino(9) }.into()), Call::Read { ino: Ino(9), offset: 0, len: 1, pages: true });
+    assert!(!is_told_after(1, ask.clone()) && !is_told_after(3, ask.clone()));
+    assert!(!is_told_after(2, read), "the kernel may have begun this read before the lookup");
+    assert!(is_told_after(2, ask));
+}
+
+#[test]
 fn the_kernel_keeps_no_name_without_the_rights_of_what_it_stands_for() {
     let mut s = Script::leased(&lookup("f"));
     let without = of_name("f").into_iter().filter(|fact| fact.object != RIGHTS).collect();

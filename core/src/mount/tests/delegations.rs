@@ -63,7 +63,7 @@ impl Script {
                 opened: false,
             };
             s.calls += 1;
-            s.give(Input::Call { id: CallId(s.calls), cred: Cred::ROOT, call: Call::Do(chmod.into()) });
+            s.give(Input::Call { id: CallId(s.calls), cred: Cred::ROOT, thread: None, call: Call::Do(chmod.into()) });
         }
         s.out.clear();
         s.call(Call::Ask(GetAttr { ino: DIR }.into()));
@@ -203,7 +203,7 @@ fn an_orphan_is_opened_again_only_while_its_user_has_it_open() {
         s.out.clear();
         s.calls += 1;
         let (call, open) = (CallId(s.calls), Call::Open { ino: ORPHAN, read: true, write: false, exec: false });
-        s.give(Input::Call { id: call, cred: Cred { uid, gid: 1, groups: None }, call: open });
+        s.give(Input::Call { id: call, cred: Cred { uid, gid: 1, groups: None }, thread: None, call: open });
         let question =
             |message| if let ToNode::Ask { id, query: Query::Open(_), .. } = message { Some(id) } else { None };
         let id = s.told().into_iter().find_map(question).expect("only the leader may open an orphan");

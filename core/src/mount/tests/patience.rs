@@ -119,7 +119,12 @@ fn nobody_here_knows_the_names_and_rights_that_a_call_may_change_after_its_timeo
 fn copies_that_need_the_callers_groups_cover_no_later_answer() {
     let mut s = Script::leased(&lookup("a"));
     let call = CallId(77);
-    s.give(Input::Call { id: call, cred: Cred { groups: None, ..Cred::ROOT }, call: Call::Ask(lookup("a")) });
+    s.give(Input::Call {
+        id: call,
+        cred: Cred { groups: None, ..Cred::ROOT },
+        thread: None,
+        call: Call::Ask(lookup("a")),
+    });
     let id = s.asked()[0];
     s.says(ToMount::Answer { id, reply: Reply::NeedGroups, facts: of_name("a") });
     assert!(!s.mount.calls.get(call).unwrap().under_copies);
