@@ -198,6 +198,11 @@ fn a_recall_that_is_answered_before_it_is_done_is_seen() {
 }
 
 #[test]
+fn a_notice_that_overtakes_an_answer_is_seen() {
+    is_seen(Planted::ThreadsMixedUp, 400);
+}
+
+#[test]
 fn a_recall_that_misses_a_copy_of_a_listed_file_is_seen() {
     for planted in [Planted::ListedNameUnrecalled, Planted::ListedRightsUnrecalled, Planted::ListedFileUnrecalled] {
         is_seen(planted, 1_000);

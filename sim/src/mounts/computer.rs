@@ -325,6 +325,18 @@ impl Computer {
         }
     }
 
+    /// Notes that the reply to a call is late. If it has found a file, another mount gives that file away meanwhile.
+    pub(super) fn is_late(&self, scene: &mut Scene, call: CallId, outcome: &Outcome) {
+        let act = self.calls.get(&call).and_then(|at| self.processes[*at].act_under_way());
+        if let Some(&(Act::Lookup { dir, name } | Act::Owner { dir, name })) = act
+            && let Ok(Done::Answer(Answer::Attr(file))) = outcome
+            && file.kind == Kind::File
+        {
+            scene.evidence.news = Some((self.mount, Act::Chown { ino: file.ino, uid: scene.rng.below(100) as u32 }));
+            scene.evidence.given_away = Some((file.ino, Act::Owner { dir, name }));
+        }
+    }
+
     /// Delivers a reply of the machine to the kernel, and to the process that waits for it.
     pub(super) fn replied(
         &mut self,
@@ -414,6 +426,11 @@ impl Computer {
             process.opened(act, &saw, valid);
         }
         match (act, &saw) {
+            (Act::Chown { ino, .. }, _) => {
+                if let Some((_, look)) = scene.evidence.given_away.take_if(|(file, _)| file == ino) {
+                    scene.evidence.news = Some((self.mount, look));
+                }
+            }
             (Act::Create { name: LOG, .. }, Saw::Object(ino)) => scene.evidence.history.log = Some(*ino),
             (Act::Lookup { name, .. }, Saw::Object(ino)) if *name == home_of(0) => {
                 scene.evidence.first_home = Some(*ino)

@@ -183,8 +183,12 @@ impl Mount {
                     return self.replied(scene, incarnation, call, outcome, valid);
                 }
                 // A reply that the kernel may cache can be delayed on its way.
-                let (least, most) = if scene.rng.one_in(50) { (1_000, 30_000) } else { (1, 40) };
-                let delay = scene.rng.range(least, most);
+                let delay = if scene.rng.one_in(50) {
+                    self.computer.is_late(scene, call, &outcome);
+                    scene.rng.range(1_000, 45_000)
+                } else {
+                    scene.rng.range(1, 40)
+                };
                 scene.after(delay, Event::Reply(mount, incarnation, call, outcome, valid));
             }
             Output::Forget(what @ Forget::Pages { .. }) => self.computer.queue_notice(scene, &self.shell, what),

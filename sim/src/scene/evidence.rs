@@ -14,6 +14,8 @@ pub(crate) struct Evidence {
     pub(crate) journals: Journals,
     /// A look at something that this mount has just changed ahead. The next idle program of another mount takes it.
     pub(crate) news: Option<(usize, Act)>,
+    /// A file whose owner changes while the answer to its lookup is late, and the act that checks the owner afterwards.
+    pub(crate) given_away: Option<(Ino, Act)>,
     /// The objects that a mount has asked for last, and the first reserved number; for planted mistakes.
     pub(crate) delegating: Vec<Ino>,
     pub(crate) reserved: Option<Ino>,
