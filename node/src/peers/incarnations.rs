@@ -49,6 +49,11 @@ impl Incarnations {
         self.lock().get(&node).filter(|known| known.number != incarnation).map(|known| known.at.clone())
     }
 
+    /// Whether there is a stream with this node, in either direction.
+    pub(crate) fn has(&self, node: NodeId) -> bool {
+        self.lock().contains_key(&node)
+    }
+
     /// Begins a stream with this incarnation of a node. If there are streams with another incarnation, returns that
     /// one's address as an error.
     pub(crate) fn begin(&self, node: NodeId, incarnation: u64, at: &str) -> Result<Stream, String> {

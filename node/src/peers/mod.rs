@@ -35,6 +35,11 @@ pub(crate) trait Peers: Send + Sync {
         None
     }
 
+    /// Whether this node has lost touch with a peer. Each request to such a peer may wait for seconds before it fails.
+    fn has_lost(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// Sends a message if the peer can be reached. The machine expects that messages get lost.
     fn send(&self, to: NodeId, message: ToPeer);
 

@@ -76,8 +76,14 @@ impl Replicas {
     }
 
     pub(super) fn is_slow(&self, node: NodeId) -> bool {
-        let slow = unpoisoned(self.slow.lock());
-        slow.get(&node).is_some_and(|since| since.elapsed() < SULK)
+        self.peers.has_lost(node) || unpoisoned(self.slow.lock()).get(&node).is_some_and(|since| since.elapsed() < SULK)
+    }
+
+    /// Returns the other ones among these nodes, the slow ones last.
+    fn others(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+        let mut others: Vec<NodeId> = nodes.iter().filter(|node| **node != self.me).copied().collect();
+        others.sort_by_cached_key(|node| self.is_slow(*node));
+        others
     }
 
     /// Reads from this node if it has a good replica, and otherwise from the other nodes in turn. If this node's
@@ -99,9 +105,7 @@ impl Replicas {
     }
 
     async fn get_from_others(&self, part: &SlicePart) -> Result<Summed, SliceFault> {
-        let mut others: Vec<NodeId> = part.nodes.iter().filter(|node| **node != self.me).copied().collect();
-        others.sort_by_key(|node| self.is_slow(*node));
-        let (mut others, mut asked, mut waiting) = (others.into_iter(), JoinSet::new(), Vec::new());
+        let (mut others, mut asked, mut waiting) = (self.others(&part.nodes).into_iter(), JoinSet::new(), Vec::new());
         let mut worst = SliceFault::Missing;
         loop {
             if let Some(next) = others.next() {
@@ -132,9 +136,9 @@ impl Replicas {
             return Err(SliceFault::Full);
         }
         let mut worst = SliceFault::Missing;
-        for from in nodes.iter().filter(|node| **node != self.me) {
+        for from in self.others(nodes) {
             let part = SlicePart { id, at: 0, len, nodes: Vec::new() };
-            match self.peers.get_slice(*from, part).await {
+            match self.peers.get_slice(from, part).await {
                 Ok(data) => return self.own.replace(id, data).await,
                 Err(fault) => worst = graver(worst, fault),
             }

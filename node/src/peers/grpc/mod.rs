@@ -99,6 +99,10 @@ impl Peers for GrpcPeers {
         ways.get(&node).map(|way| way.addresses().known())
     }
 
+    fn has_lost(&self, node: NodeId) -> bool {
+        node != self.identity.me() && !self.identity.incarnations.has(node)
+    }
+
     fn send(&self, to: NodeId, message: ToPeer) {
         let ways = unpoisoned(self.ways.read());
         if let Some(way) = ways.get(&to) {

@@ -96,3 +96,19 @@ fn c4_a_client_reads_the_same_version_from_its_cache_and_fetches_a_newer_one() {
     place.sh("echo more | tee -a film | baton append $T");
     assert!(is_right());
 }
+
+/// A machine without power refuses no connection, so each request to it waits for seconds.
+#[test]
+fn repair_does_not_wait_for_a_silent_primary() {
+    const FILES: u64 = 200;
+    let mut cluster = Cluster::start_told(&[(); 4].map(|()| folder("node")), &["--away-after", "3"]);
+    let (place, silent) = (Place::new(&cluster, "films"), cluster.follower());
+    let make = format!("mkdir films; for i in $(seq {FILES}); do head -c 70000 /dev/urandom > films/$i; done");
+    place.sh(&format!("{make}; baton put films $T --cluster {}", cluster.address(silent)));
+    cluster.process(silent).signal(Signal::STOP);
+    eventually_ok(SOON, || {
+        let others = cluster.ids().into_iter().filter(|id| *id != silent);
+        let held = Vec::from_iter(others.map(|id| cluster.state(id).map_or(0, |state| state.slices)));
+        held.iter().all(|each| *each >= FILES).then_some(()).ok_or(format!("{held:?} replicas"))
+    });
+}
