@@ -11,16 +11,18 @@ use baton_core::types::SliceId;
 
 /// The position at which a scrub continues. The default is the beginning. A node starts at [`SliceStore::anywhere`],
 /// because its process may end before the scrub has read all slices.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScrubPosition {
     segment: u32,
     offset: u64,
+    /// The newest segment when the round began. Without this end, a round would follow steady writes for ever.
+    last: Option<u32>,
 }
 
 /// The result of one call of [`SliceStore::scrub`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Scrubbed {
-    /// The position at which to continue, or `None` if the end was reached.
+    /// The position at which to continue, or `None` if the round is over.
     pub next: Option<ScrubPosition>,
     pub slices: usize,
     pub bytes: u64,
@@ -34,11 +36,12 @@ impl SliceStore {
     /// megabytes.
     pub fn scrub(&self, from: ScrubPosition, budget: u64) -> Result<Scrubbed, SliceError> {
         let mut scrubbed = Scrubbed::default();
+        let last = from.last.or_else(|| unpoisoned(self.index.read()).values().map(|location| location.segment).max());
         let mut next = from;
-        while let Some((segment, locations)) = self.segment_from(next) {
+        while let Some((segment, locations)) = self.segment_from(next).filter(|(segment, _)| Some(*segment) <= last) {
             for (id, location) in locations {
                 if scrubbed.slices > 0 && scrubbed.bytes >= budget {
-                    scrubbed.next = Some(ScrubPosition { segment, offset: location.offset() });
+                    scrubbed.next = Some(ScrubPosition { segment, offset: location.offset(), last });
                     return Ok(scrubbed);
                 }
                 if !self.is_sound(id, location) {
@@ -48,7 +51,7 @@ impl SliceStore {
                 scrubbed.slices += 1;
                 scrubbed.bytes += u64::from(location.len);
             }
-            next = ScrubPosition { segment: segment + 1, offset: 0 };
+            next = ScrubPosition { segment: segment + 1, offset: 0, last };
         }
         Ok(scrubbed)
     }
@@ -60,6 +63,7 @@ impl SliceStore {
         index.values().next().map_or_else(ScrubPosition::default, |location| ScrubPosition {
             segment: location.segment,
             offset: location.offset(),
+            last: None,
         })
     }
 

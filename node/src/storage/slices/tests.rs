@@ -236,6 +236,20 @@ fn a_changed_bit_is_found_by_reading_and_by_scrubbing() {
 }
 
 #[test]
+fn a_round_of_scrubbing_ends_though_slices_come_faster_than_it_reads() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    let mut numbers = 0..;
+    let step = |position: &ScrubPosition| {
+        for number in numbers.by_ref().take(2) {
+            store.put(id(number), &summed(number, SMALL as usize / 4)).unwrap();
+        }
+        store.scrub(*position, 1).unwrap().next
+    };
+    assert!(std::iter::successors(Some(ScrubPosition::default()), step).nth(10).is_none());
+}
+
+#[test]
 fn bytes_that_changed_on_the_way_are_not_stored() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
