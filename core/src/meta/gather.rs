@@ -30,6 +30,8 @@ impl FilePosition {
 pub struct RunSizes {
     pub least: u64,
     pub most: u64,
+    /// The most extents in a run. A [`Merge`] fails if one step cannot read them all.
+    pub extents: usize,
 }
 
 /// Adjacent inline bytes of a file.
@@ -55,6 +57,8 @@ pub struct Gather {
     at: FilePosition,
     to: FilePosition,
     run: Option<(FilePosition, BytesMut)>,
+    /// The number of extents in the run.
+    extents: usize,
 }
 
 /// The result of one step.
@@ -67,7 +71,7 @@ pub enum Gathered {
 
 impl Gather {
     pub fn new(sizes: RunSizes, from: FilePosition, to: FilePosition) -> Gather {
-        Gather { sizes, at: from, to, run: None }
+        Gather { sizes, at: from, to, run: None, extents: 0 }
     }
 
     /// Returns the position from which a new search must continue, or `None` if everything was searched.
@@ -95,6 +99,7 @@ impl Gather {
             if !bytes.is_empty() {
                 let start = FilePosition { ino, offset: start };
                 self.run.get_or_insert_with(|| (start, BytesMut::new())).1.extend_from_slice(&bytes);
+                self.extents += 1;
             }
         }
         if !is_all {
@@ -112,11 +117,13 @@ impl Gather {
             && position.offset + run.len() as u64 == start
             && !bytes.is_empty()
             && together <= self.sizes.most
+            && self.extents < self.sizes.extents
     }
 
     /// Ends the current run, and returns it if it is long enough.
     fn take(&mut self) -> Option<Run> {
         let (FilePosition { ino, offset }, bytes) = self.run.take()?;
+        self.extents = 0;
         (bytes.len() as u64 >= self.sizes.least).then(|| Run { ino, offset, bytes: bytes.freeze() })
     }
 }
@@ -124,13 +131,14 @@ impl Gather {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::ops::{ReadLayout, Write, WriteAt, WriteData};
+    use crate::limits::EXTENTS_AT_ONCE;
+    use crate::meta::ops::{CopyRange, ReadLayout, Write, WriteAt, WriteData};
     use crate::meta::testing::{World, slice};
     use crate::meta::{Answer, PieceSource};
     use crate::types::{Cred, SliceId};
     use proptest::prelude::*;
 
-    const SIZES: RunSizes = RunSizes { least: 10_000, most: 20_000 };
+    const SIZES: RunSizes = RunSizes { least: 10_000, most: 20_000, extents: EXTENTS_AT_ONCE };
 
     fn runs(world: &World, from: FilePosition, to: FilePosition) -> Vec<(Ino, u64, usize)> {
         let mut gather = Gather::new(SIZES, from, to);
@@ -185,6 +193,19 @@ mod tests {
         let file = world.file("file");
         world.write(file, 0, &[2; 50_000]);
         assert_eq!(all(&world), [(file, 0, 16_320), (file, 16_320, 16_320), (file, 32_640, 17_360)]);
+    }
+
+    #[test]
+    fn a_run_has_no_more_extents_than_a_merge_reads() {
+        let mut world = World::new();
+        let (from, to) = (world.file("part"), world.file("all"));
+        world.write(from, 0, &[1; 25]);
+        for to_offset in (0..700).map(|part| 25 * part) {
+            world.run(&Cred::ROOT, CopyRange { from, from_offset: 0, to, to_offset, len: 25 }).unwrap();
+        }
+        assert_eq!(all(&world), [(to, 0, 25 * EXTENTS_AT_ONCE)]);
+        let run = Run { ino: to, offset: 0, bytes: vec![1; 25 * EXTENTS_AT_ONCE].into() };
+        world.run(&Cred::ROOT, run.merge(slice(1, run.bytes.len() as u32))).unwrap();
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The search for small writes that can be merged into a slice, and the numbers of merged slices. The leader decides
 //! when and where to search.
 
+use crate::limits::EXTENTS_AT_ONCE;
 use crate::meta::ops::Merge;
 use crate::meta::{Fault, FilePosition, Gather, Gathered, InlineRun, RunSizes};
 use crate::types::{SessionId, SliceId};
@@ -23,7 +24,7 @@ impl Default for MergeRule {
     /// Returns the usual rule. The shortest runs are as long as the largest inline write. The longest runs consist of
     /// some hundred extents, and an entry that replaces so many is applied in a few milliseconds.
     fn default() -> MergeRule {
-        MergeRule { sizes: RunSizes { least: 64 << 10, most: 1 << 20 }, quiet_us: 5_000_000 }
+        MergeRule { sizes: RunSizes { least: 64 << 10, most: 1 << 20, extents: EXTENTS_AT_ONCE }, quiet_us: 5_000_000 }
     }
 }
 

@@ -86,7 +86,10 @@ impl Node {
             serves: self.serves(plan),
             speaks: self.build.speaks(),
             extents_at_once: plan.extents_at_once,
-            merge: MergeRule { sizes: RunSizes { least: 2_000, most: 10_000 }, quiet_us: plan.quiet_us },
+            merge: MergeRule {
+                sizes: RunSizes { least: 2_000, most: 10_000, extents: plan.extents_at_once },
+                quiet_us: plan.quiet_us,
+            },
         }
     }
 }
