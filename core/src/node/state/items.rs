@@ -111,10 +111,7 @@ impl State {
             Some(id) => id, // the greeting came twice
             None if !list.may_open_session(who) => return self.does(Output::Refused { who, what: "one more session" }),
             None => {
-                let Some(id) = self.next_session() else { return };
-                let session = Session::new(client, nonce, stamp);
-                self.keep(BTreeMap::from([(Key::Session(id), Some(Value::Session(session.clone())))]));
-                self.sessions.insert(id, session);
+                let Some(id) = self.add_session(Session::new(client, nonce, stamp)) else { return };
                 self.set_owner(id, who);
                 id
             }
@@ -122,7 +119,9 @@ impl State {
         self.effects.push(Effect::SessionOpened { session, nonce, is_new: known.is_none() });
     }
 
-    fn next_session(&mut self) -> Option<SessionId> {
+    /// Gives a session the next number. Both records change at once: garbage collection runs on another thread, and takes a
+    /// used number without a session for that of an ended one.
+    fn add_session(&mut self, session: Session) -> Option<SessionId> {
         let volume = self.shared.read().get(&Key::Volume);
         let Ok(Some(Value::Volume(mut volume))) = volume else {
             self.stop("the volume's record cannot be read");
@@ -130,7 +129,9 @@ impl State {
         };
         let id = volume.next_session;
         volume.next_session = SessionId(id.0 + 1);
-        self.shared.write().put(Key::Volume, Value::Volume(volume));
+        let record = Value::Session(session.clone());
+        self.keep(BTreeMap::from([(Key::Volume, Some(Value::Volume(volume))), (Key::Session(id), Some(record))]));
+        self.sessions.insert(id, session);
         Some(id)
     }
 
