@@ -124,8 +124,9 @@ impl Holders {
         let holder = self.of(session, here.mono());
         (holder.renewed, holder.way, holder.silent) = (here.mono(), Some(question.asker), 0);
         let view = here.state.read();
+        let has_room = has_room(&view.spaces, here.consensus.voters(), &here.consensus.members().staying());
         Terms {
-            lasts: if has_room(&view.spaces, here) { DELEGATION_LEASE_US } else { 0 },
+            lasts: if has_room { DELEGATION_LEASE_US } else { 0 },
             date: here.now.real.max(here.state.last_stamp()),
             has_rules: matches!(view.get(&Key::Rules), Ok(Some(Value::Rules(rules))) if !rules.0.is_empty()),
             has_locks: here.state.delegates_locks(),
@@ -224,12 +225,28 @@ impl Holders {
 }
 
 /// Whether the log and new slices are sure to find room, by the reports of the nodes that are there.
-fn has_room(spaces: &BTreeMap<NodeId, Space>, here: &Here) -> bool {
+fn has_room(spaces: &BTreeMap<NodeId, Space>, voters: &[NodeId], keepers: &[NodeId]) -> bool {
     let with = |nodes: &[NodeId], free: u64| {
         nodes.iter().filter_map(|node| spaces.get(node)).filter(|space| space.free >= free).count()
     };
-    let (voters, keepers) = (here.consensus.voters(), here.consensus.members().staying());
     // If a disk is short of room, the others must suffice even after the loss of one more.
-    let needed = enough_replicas(keepers.len()).max(with(&keepers, 0).min(REPLICAS + 1));
-    with(voters, ROOM_TO_WORK_AHEAD) > voters.len() / 2 && with(&keepers, ROOM_TO_WORK_AHEAD) >= needed
+    let suffice = |nodes, least: usize, spare| with(nodes, ROOM_TO_WORK_AHEAD) >= least.max(with(nodes, 0).min(spare));
+    let majority = voters.len() / 2 + 1;
+    suffice(voters, majority, majority + 1) && suffice(keepers, enough_replicas(keepers.len()), REPLICAS + 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nobody_works_ahead_if_a_full_voter_leaves_no_spare_one() {
+        let nodes = [1, 2, 3, 4, 5].map(NodeId);
+        let space = |free| Space { total: 1 << 40, free };
+        let mut spaces = BTreeMap::from(nodes.map(|node| (node, space(ROOM_TO_WORK_AHEAD))));
+        spaces.insert(nodes[2], space(0));
+        assert!(!has_room(&spaces, &nodes[..3], &nodes[..2]) && has_room(&spaces, &nodes, &nodes[..2]));
+        spaces.remove(&nodes[2]);
+        assert!(has_room(&spaces, &nodes[..3], &nodes[..2]), "a node that is gone causes no refusal");
+    }
 }
