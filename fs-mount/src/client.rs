@@ -17,7 +17,7 @@ use baton_core::mount::{
     SliceFault, Stats, Valid,
 };
 use baton_core::session::{ToMount, ToNode};
-use baton_core::types::{Errno, Ino, Rights, SessionId};
+use baton_core::types::{Errno, Ino, Rights, SessionId, Squash};
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::os::fd::OwnedFd;
@@ -490,6 +490,10 @@ impl Caller for Calls {
 
     fn writes_through(&self) -> bool {
         self.0.lock().durable() == Durable::Op
+    }
+
+    fn squashes_root(&self) -> bool {
+        self.0.rights().squash != Squash::None
     }
 
     fn mounted(&self, device: OwnedFd, root: Root, expires_names: bool) -> std::io::Result<()> {

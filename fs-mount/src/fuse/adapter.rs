@@ -138,17 +138,18 @@ impl<C: Caller> Filesystem for Adapter<C> {
     /// Looks up a name, with the kernel's own credentials. The kernel has already checked whether the program may
     /// search the directory, as for any file system. A second check would be wrong if the kernel asks for itself, to
     /// open a file by its handle or to revalidate a cached name. If a revalidation were refused, the kernel would
-    /// detach everything that is mounted on that name.
+    /// detach everything that is mounted on that name. A mount without root's rights has to ask as the program.
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         match lookup_name(name) {
             Err(errno) => reply.refuse(errno),
             Ok(name) => {
                 let root = self.root;
+                let who = if self.caller.squashes_root() { who(request) } else { who(request).as_kernel() };
                 let done = move |result, kept| match root.instead_of(&result) {
                     Some(other) => answer::found(reply, other, Kept::default()),
                     None => answer::found(reply, result, kept),
                 };
-                self.call(who(request).as_kernel(), ask(root.lookup(parent, name)), Box::new(done));
+                self.call(who, ask(root.lookup(parent, name)), Box::new(done));
             }
         }
     }

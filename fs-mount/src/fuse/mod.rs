@@ -75,6 +75,11 @@ pub trait Caller: Send + Sync + 'static {
         false
     }
 
+    /// Whether the mount's root counts as another user. Asked with each lookup, because rights can change.
+    fn squashes_root(&self) -> bool {
+        false
+    }
+
     /// Takes the device for notices to the kernel, before the first call. `expires_names` says whether this kernel can
     /// revalidate a cached name without dropping it first.
     fn mounted(&self, _device: OwnedFd, _root: Root, _expires_names: bool) -> std::io::Result<()> {

@@ -220,6 +220,19 @@ fn a_squashed_mount_is_not_refused_by_a_mode_that_another_mount_has_just_changed
 }
 
 #[test]
+fn the_users_of_a_mount_without_root_work_in_their_private_folders() {
+    if !is_root() {
+        return skip("only root can act as other users");
+    }
+    let site = Site::start(1);
+    let (own, mount) = (site.cluster.mount(), site.mount("laptop", "--no-root"));
+    sh(own.dir(), "mkdir -m 700 home; mkdir -m 770 team; chown 1234 home; chgrp 77 team");
+    let work = "setpriv --reuid 1234 --regid 1234 --groups 77 sh -c 'umask 77; echo text > home/f; cp home/f team; cat team/f'";
+    assert_eq!(sh(mount.dir(), work), "text\n");
+    assert!(try_sh(mount.dir(), "cat home/f").err.contains("Permission denied"));
+}
+
+#[test]
 fn a_read_only_mount_changes_nothing() {
     let mut site = Site::start(1);
     site.shell.sh("echo text > f; baton put f /");
