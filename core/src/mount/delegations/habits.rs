@@ -103,9 +103,6 @@ impl Habits {
         self.sweep.count(op, now);
         self.walk.count(op, now);
         let mut names = op.names();
-        for ino in names.iter().map(|(dir, _)| *dir).chain(op.changes_bytes_of()).chain(sets_attributes_of(op)) {
-            self.of.entry(ino).and_modify(|habit| habit.version = habit.version.map(Version::next));
-        }
         names.dedup_by_key(|(dir, _)| *dir);
         for ino in names.into_iter().map(|(dir, _)| dir).chain(op.changes_bytes_of()) {
             let Some(habit) = self.of.get_mut(&ino) else { continue };
@@ -118,13 +115,29 @@ impl Habits {
         }
     }
 
-    /// Notes the version of an object that this mount changes.
-    pub(super) fn saw(&mut self, ino: Ino, version: Version) {
+    /// Notes a command that raises the version of an object, once for each name that it changes there. The version is
+    /// unknown after other kinds of changes.
+    pub(super) fn raises_version(&mut self, ino: Ino, op: &Op) {
+        let Some(habit) = self.of.get_mut(&ino) else { return };
+        let changed =
+            op.names().into_iter().map(|(dir, _)| dir).chain(op.changes_bytes_of()).chain(sets_attributes_of(op));
+        let steps = changed.filter(|changed| *changed == ino).count() as u64;
+        habit.version = habit.version.filter(|_| steps > 0).map(|version| Version(version.0 + steps));
+    }
+
+    /// Notes the version in a reply. Later commands may be under way.
+    pub(super) fn has_reached(&mut self, ino: Ino, version: Version) {
         let habit = self.of(ino);
         if habit.version.is_some_and(|own| own < version) {
             (habit.streak, habit.is_shared) = (0, true);
         }
         habit.version = habit.version.max(Some(version));
+    }
+
+    /// Notes the version in a copy. It is lower than expected if commands have failed.
+    pub(super) fn is_at(&mut self, ino: Ino, version: Version) {
+        self.has_reached(ino, version);
+        self.of(ino).version = Some(version);
     }
 
     /// Whether an operation is probably followed by the same one for each name in its directory.
@@ -187,7 +200,7 @@ impl Habits {
 
     /// Notes that a request has brought something, so that another one may too.
     pub(super) fn was_granted(&mut self, ino: Ino) {
-        self.of.entry(ino).and_modify(|habit| habit.asked_until = 0);
+        self.of.entry(ino).and_modify(|habit| (habit.asked_until, habit.version) = (0, None));
     }
 
     pub(super) fn leave_alone(&mut self, ino: Ino, now: u64) {
@@ -259,7 +272,10 @@ mod tests {
     }
 
     fn change(habits: &mut Habits, times: usize) {
-        (0..times).for_each(|_| habits.count(&mkdir(), 1));
+        for _ in 0..times {
+            habits.count(&mkdir(), 1);
+            habits.raises_version(DIR, &mkdir());
+        }
     }
 
     /// Recalls the directory, and returns the number of changes until it may be asked for again.
@@ -336,7 +352,7 @@ mod tests {
         let changes_before_the_request = |by_others: u64| {
             let mut habits = Habits::default();
             let waits = |own: &u64| {
-                habits.saw(DIR, Version(own + by_others.min(*own)));
+                habits.is_at(DIR, Version(own + by_others.min(*own)));
                 (!habits.asks_for(DIR, &mkdir(), 1)).then(|| change(&mut habits, 1)).is_some()
             };
             (0..100).take_while(waits).count()
@@ -345,11 +361,23 @@ mod tests {
     }
 
     #[test]
+    fn neither_a_failed_change_nor_an_unusual_one_misleads_the_mount() {
+        let (mut habits, rmdir) = (Habits::default(), Rmdir { dir: Ino::ROOT, name: Name::first() }.into());
+        habits.is_at(DIR, Version(1));
+        habits.raises_version(DIR, &rmdir);
+        habits.is_at(DIR, Version(2));
+        assert!(!habits.of(DIR).is_shared);
+        change(&mut habits, 5);
+        [2, 3].into_iter().for_each(|version| habits.is_at(DIR, Version(version)));
+        assert!(habits.of(DIR).is_shared);
+    }
+
+    #[test]
     fn a_directory_that_another_mount_keeps_changing_is_left_alone_for_the_whole_time() {
         let mut habits = Habits::default();
         habits.leave_alone(DIR, 1);
         for round in 0..100 {
-            habits.saw(DIR, Version(round * STREAK as u64));
+            habits.is_at(DIR, Version(round * STREAK as u64));
             change(&mut habits, STREAK - 1);
         }
         assert!(habits.is_quiet(DIR, QUIET_US) && !habits.is_quiet(DIR, QUIET_US + 1));

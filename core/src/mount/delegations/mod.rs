@@ -184,6 +184,7 @@ impl Delegations {
     /// Returns the command for an operation that waits for the log, and pins the objects that it uses.
     pub(super) fn forward(&mut self, op: Op, used: Vec<Ino>, now: u64) -> Op {
         self.habits.count(&op, now);
+        used.iter().for_each(|ino| self.habits.raises_version(*ino, &op));
         let (held, others): (Vec<Ino>, _) = used.into_iter().partition(|ino| self.records.holds(*ino));
         let found = if op.names().is_empty() { Vec::new() } else { others };
         let is_watched = op.names().iter().any(|(dir, _)| self.habits.is_quiet(*dir, now));
@@ -221,7 +222,9 @@ impl Delegations {
                 self.reserves_from = now;
             }
             // The mount has no copy of a file that a program keeps open and writes.
-            (Op::Write(_), Reply::Done(Answer::Written { attr, .. })) => self.habits.saw(attr.ino, attr.version),
+            (Op::Write(_), Reply::Done(Answer::Written { attr, .. })) => {
+                self.habits.has_reached(attr.ino, attr.version)
+            }
             (Op::Reserve(_), _) => self.reserves_from = now + RESERVE_AGAIN_US,
             (_, Reply::Done(Answer::Delegated(ino))) => {
                 op.names().into_iter().for_each(|(dir, name)| self.hint(dir, name, *ino))

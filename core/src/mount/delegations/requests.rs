@@ -41,7 +41,7 @@ impl Delegations {
             return None;
         }
         if let Some(copy) = copies.cache.inode(subject).filter(|_| !self.records.holds(subject)) {
-            self.habits.saw(subject, copy.version);
+            self.habits.is_at(subject, copy.version);
         }
         // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
         let lacks_names = !self.records.holds(subject) && op.changes_bytes_of().is_none();

@@ -3,6 +3,7 @@
 use super::ahead::{is_delegated, mount};
 use baton_tests::harness::{Cluster, Dice, Mount, eventually, eventually_ok, go_first, random, sh};
 use std::fs::{self, File};
+use std::io::Write;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
@@ -76,6 +77,21 @@ fn a_log_is_written_ahead_again_after_a_listing_has_recalled_it() {
             (0..lines).for_each(|number| file.write_all_at(b"x", number).unwrap());
         }
     });
+}
+
+#[test]
+fn a_file_and_a_folder_that_two_mounts_change_in_turn_are_not_delegated() {
+    let cluster = Cluster::start();
+    sh(mount(&cluster.addresses(), "op").dir(), "mkdir both; touch both/log");
+    let mounts = [(); 2].map(|()| mount(&cluster.addresses(), "fsync"));
+    let mut logs = mounts.each_ref().map(|mount| File::options().append(true).open(mount.path("both/log")).unwrap());
+    for number in 0..100 {
+        // The `stat` brings a new copy of the file.
+        logs[number % 2].metadata().unwrap();
+        logs[number % 2].write_all(b"line\n").unwrap();
+        File::create_new(mounts[number % 2].path(&format!("both/{number}"))).unwrap();
+    }
+    assert_eq!(mounts.each_ref().map(|mount| mount.received("reclaim")), [0, 0]);
 }
 
 #[test]
