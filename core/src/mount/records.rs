@@ -297,7 +297,7 @@ impl Store for Records {
             }
             Key::Xattr(ino, name) => self
                 .usable(*ino)
-                .filter(|object| object.inode.xattr_names == 0 || object.xattrs.lack(name))
+                .filter(|object| object.inode.xattr_names as usize <= name.as_bytes().len() || object.xattrs.lack(name))
                 .map(|_| None),
             _ => None,
         };

@@ -253,9 +253,12 @@ impl Delegations {
             Op::Forward(Forward { op, held, made, .. }) => {
                 held.iter().chain(made).for_each(|ino| self.records.unpin(*ino));
                 self.leaving.extend(made.filter(|unused| !self.records.holds(*unused)));
-                let is_of_no_use = |file: &Ino| self.records.holds(*file) && self.records.allocation(*file).is_none();
-                if let Some(file) = op.changes_bytes_of().filter(is_of_no_use) {
-                    self.give_up(file, now);
+                for &ino in held {
+                    let Some(file) = self.records.inode(ino) else { continue };
+                    // The nodes free the extents under a cover later, and do not tell the holder.
+                    if file.covers > 0 || op.changes_bytes_of() == Some(ino) && self.records.allocation(ino).is_none() {
+                        self.give_up(ino, now);
+                    }
                 }
             }
             Op::Return(back) => back.dirs.iter().chain(&back.others).for_each(|ino| _ = self.parents.remove(ino)),

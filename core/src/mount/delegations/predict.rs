@@ -249,6 +249,27 @@ mod tests {
         assert_eq!(ops.map(|op| decide_or_forward(&mut world, &mut next, op)), [false, true, true]);
     }
 
+    #[test]
+    fn a_file_with_only_a_short_attribute_is_known_to_have_no_capability() {
+        let (mut world, mut records) = empty();
+        world.run(&Cred::ROOT, set_xattr("user.mime_type")).unwrap();
+        fetch(&world, &mut records);
+        let known = |name: &str| records.get(&Key::Xattr(FILE, XattrName::new(name.as_bytes()).unwrap())).ok();
+        assert_eq!(["security.capability", "user.mime_type"].map(known), [Some(None), None]);
+    }
+
+    #[test]
+    fn a_file_whose_extents_are_still_being_freed_is_given_up() {
+        let (world, records) = empty();
+        let mut holder = Delegations { records, ..Delegations::default() };
+        let records = vec![(Key::Inode(FILE), Some(Value::Inode(Inode { covers: 1, ..world.inode(FILE) })))];
+        let answer = Answer::Records { answer: Box::new(Answer::Done), records: delegation::encode(&records).unwrap() };
+        let link = Link { ino: FILE, dir: Ino::ROOT, name: name("other") }.into();
+        let forward = Forward { op: Box::new(link), made: None, held: vec![FILE], found: Vec::new() };
+        holder.replied(&forward.into(), Reply::Done(answer), 0);
+        assert_eq!(holder.ready_to_leave(0), [FILE]);
+    }
+
     proptest! {
         #[test]
         fn a_holder_knows_no_other_extended_attributes_than_the_state(steps in prop::collection::vec((0..4, 0..3usize), 1..30)) {
