@@ -8,7 +8,7 @@
 
 use super::MountMachine;
 use super::call::{Call, CallId, Done, Running};
-use super::delegations::{Change, Outcome, Report};
+use super::delegations::{Change, Delegations, Outcome, Report};
 use super::io::{Durable, Output};
 use super::kernel::{FEW_LEAVING, Keeps};
 use super::layouts::Layouts;
@@ -94,8 +94,8 @@ impl MountMachine {
 
     /// Whether an operation may change the delegated ones among these objects now.
     fn may_change(&mut self, op: &Op, writes_back: bool, used: &[Ino]) -> bool {
-        let records = &self.delegations.records;
-        if used.iter().any(|ino| records.is_busy(*ino)) {
+        let Delegations { records, handover, .. } = &self.delegations;
+        if used.iter().any(|ino| records.is_busy(*ino) || handover.holds_up_changes(*ino, self.now)) {
             return false;
         }
         let held: Vec<Ino> = used.iter().copied().filter(|ino| records.holds(*ino)).collect();
@@ -201,6 +201,10 @@ impl MountMachine {
         if self.delegations.count_leaving() <= FEW_LEAVING {
             self.return_delegations();
         }
+        self.retry_parked();
+    }
+
+    pub(super) fn retry_parked(&mut self) {
         std::mem::take(&mut self.calls.parked).into_iter().for_each(|id| self.fetch(id));
     }
 

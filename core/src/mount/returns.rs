@@ -23,14 +23,15 @@ impl MountMachine {
         }
         self.offer_copies(&leaving);
         let (delegations, journal) = (&self.delegations, &self.journal);
-        let waits = |ino| delegations.handover.waits(ino, journal.waiting_change_of(ino), self.now);
+        let waits = |ino| delegations.handover.holds_up_return(ino, journal.has_changes_of(ino), self.now);
         leaving.retain(|ino| !(waits(*ino) && delegations.may_hand_over(*ino)));
         let keeps = |ino| match delegations.may_hand_over(ino) {
             true if journal.has_changes_of(ino) => Keeps::Rights,
             true => Keeps::All,
             false => Keeps::Nothing,
         };
-        let leaving = leaving.into_iter().map(|ino| (ino, keeps(ino))).collect();
+        let leaving = Vec::from_iter(leaving.into_iter().map(|ino| (ino, keeps(ino))));
+        leaving.iter().for_each(|(ino, _)| self.delegations.handover.ends(*ino));
         let free = self.with_kernel(|kernel, mount| kernel.let_go(leaving, LOOKED_AT_ONCE, mount));
         for command in self.delegations.leave(&free) {
             self.journal.push(JOURNAL, Cred::ROOT, command.into());
@@ -48,7 +49,7 @@ impl MountMachine {
         for objects in copies.chunks(OFFERED_AT_ONCE).take(OFFERS_MAX) {
             let id = self.copies.offers(objects);
             for ino in objects.iter().map(Object::ino) {
-                self.delegations.handover.offered(ino, id, self.journal.waiting_change_of(ino), self.now);
+                self.delegations.handover.offered(ino, id, self.now);
             }
             self.out.push(Output::Tell(ToNode::Keep { id, objects: objects.to_vec() }));
             self.journal.flush();
@@ -59,5 +60,6 @@ impl MountMachine {
         self.copies.handed_over(id, objects);
         self.delegations.handover.answered(id, &objects.iter().map(Object::ino).collect());
         self.return_delegations();
+        self.retry_parked();
     }
 }

@@ -10,7 +10,8 @@
 //!                                  pinned
 //! ```
 //! A leaving object is still used, but the kernel may keep nothing new of it. [`requests`] chooses the objects to ask for,
-//! [`loading`] gets the names of large directories, and a [`handover`] lets the kernel keep what it knows.
+//! and [`loading`] gets the names of large directories. A [`handover`] lets the kernel keep what it knows, and holds up
+//! the object's changes meanwhile.
 //!
 //! Invariants:
 //! * records are used only while the lease lasts. If it ends, everything is returned;
@@ -303,6 +304,10 @@ impl Delegations {
     /// Whether the kernel may keep what it is told of this object.
     pub(super) fn covers(&self, ino: Ino) -> bool {
         self.records.holds(ino) && !self.records.is_busy(ino) && !self.leaving.contains(&ino)
+    }
+
+    pub(super) fn is_leaving(&self, ino: Ino) -> bool {
+        self.leaving.contains(&ino)
     }
 
     /// Whether the lease is to be renewed now. The renewal also shows that a mount with a journal is alive.

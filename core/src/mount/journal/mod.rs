@@ -241,12 +241,7 @@ impl Journal {
     }
 
     pub(super) fn has_changes_of(&self, ino: Ino) -> bool {
-        self.waiting_change_of(ino).is_some()
-    }
-
-    /// Returns the position of an object's last change, unless that is applied.
-    pub(super) fn waiting_change_of(&self, ino: Ino) -> Option<u64> {
-        Some(self.changed.last_of(ino).change).filter(|position| *position > self.applied)
+        self.changed.last_of(ino).change > self.applied
     }
 
     /// Has a call wait until the changes of an object are applied, or all changes. Returns `false` if they are.

@@ -1,7 +1,7 @@
 //! Conversations in which a node gives a mount that works ahead an unusual reply.
 
 use super::*;
-use crate::meta::ops::{Create, GetAttr, Mkdir, Return, SetAttr, Unlink};
+use crate::meta::ops::{Create, GetAttr, Lookup, LookupName, Mkdir, Return, SetAttr, Unlink};
 use crate::meta::{Key, Terms, Value};
 use crate::types::Object;
 
@@ -113,6 +113,20 @@ impl Script {
 }
 
 #[test]
+fn the_kernel_keeps_no_name_of_a_leaving_directory() {
+    let (mut s, lookup) =
+        (Script::knowing_the_directory(false), Lookup { dir: DIR, name: LookupName::Name(Name::first()) });
+    let is_kept = |s: &mut Script| {
+        s.out.clear();
+        s.call(Call::Ask(lookup.clone().into()));
+        s.valid().is_some_and(|valid| valid.entry > 0)
+    };
+    assert!(is_kept(&mut s));
+    s.says(ToMount::Reclaim(vec![DIR]));
+    assert!(!is_kept(&mut s));
+}
+
+#[test]
 fn a_refused_reservation_is_repeated_after_a_pause() {
     let (mut s, _) = Script::reserving();
     s.done(1);
@@ -163,6 +177,32 @@ fn the_kernel_keeps_a_returned_object_until_its_copy_is_recalled() {
     assert_eq!(s.forgets(), []);
     s.says(ToMount::Recall(vec![Object::Whole(DIR)]));
     assert_eq!(s.forgets(), [Forget::Attr(DIR)]);
+}
+
+#[test]
+fn a_change_during_a_handover_follows_the_return() {
+    let mut s = Script::knowing_the_directory(true);
+    let id = s.reclaim();
+    let mkdir = Op::from(Mkdir { dir: DIR, name: Name::first(), mode: 0o755 });
+    s.call(Call::Do(mkdir.clone()));
+    s.says(ToMount::Kept { id, objects: vec![Object::Whole(DIR)] });
+    s.done(4);
+    let sent = Vec::from_iter(s.mount.session.commands().ops());
+    assert_eq!(sent, [&Return { dirs: vec![DIR], others: Vec::new() }.into(), &mkdir]);
+    assert_eq!(s.forgets(), []);
+}
+
+#[test]
+fn a_change_goes_on_as_soon_as_the_kernel_has_to_forget_a_name_in_its_directory() {
+    let mut s = Script::knowing_the_directory(false);
+    s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(super::copies::name("absent")) }.into()));
+    s.says(ToMount::Reclaim(vec![DIR]));
+    let offer = |message| if let ToNode::Keep { id, .. } = message { Some(id) } else { None };
+    let id = s.told().into_iter().find_map(offer).expect("an offer");
+    let mkdir = s.call(Call::Do(Mkdir { dir: DIR, name: Name::first(), mode: 0o755 }.into()));
+    assert_eq!(s.outcomes(), []);
+    s.says(ToMount::Kept { id, objects: vec![Object::Whole(DIR)] });
+    assert!(matches!(s.outcomes()[..], [(call, Ok(_))] if call == mkdir));
 }
 
 #[test]
