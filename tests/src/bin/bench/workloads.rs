@@ -18,6 +18,11 @@ impl Place {
     pub(crate) fn either(&self) -> &Path {
         self.other.as_deref().unwrap_or(&self.dir)
     }
+
+    /// Returns the directory of the mount that has this turn.
+    fn in_turn(&self, turn: usize) -> &Path {
+        if turn.is_multiple_of(2) { &self.dir } else { self.either() }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -71,6 +76,8 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     counts("append", |p, s| each(s.n, |i| append(&p.dir.join("log"), &format!("line {i}\n")))),
     judges("append2", &["lost", "bad"], append2),
     judges("pingpong", &["stale"], pingpong),
+    counts("append in turn", |p, s| each(s.n / 4, |i| append(&p.in_turn(i).join("log3"), "line\n"))),
+    counts("create, both mounts", create2),
     moves("seqwrite+fsync", |p, s| Ok(Some(bulk(s.bytes, || put(&p.dir.join("big"), s.bytes, true))?))),
     moves("seqread", |p, s| Ok(Some(bulk(s.bytes, || get(&p.dir.join("big"), s.bytes))?))),
     moves("seqread, other mount", seqread_elsewhere),
@@ -184,23 +191,29 @@ fn append(path: &Path, line: &str) -> io::Result<()> {
     OpenOptions::new().append(true).create(true).open(path)?.write_all(line.as_bytes())
 }
 
+/// Runs programs at the same time, each with its number, and adds up their operations.
+fn at_once(programs: usize, run: impl Fn(usize) -> io::Result<Option<Measured>> + Sync) -> io::Result<Measured> {
+    let (start, run) = (Instant::now(), &run);
+    let all = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..programs).map(|me| scope.spawn(move || run(me))).collect();
+        threads.into_iter().map(|thread| thread.join().expect("a program ends")).collect::<io::Result<Vec<_>>>()
+    })?;
+    let each: Vec<Duration> = all.into_iter().flatten().flat_map(|measured| measured.each).collect();
+    Ok(Measured { took: start.elapsed(), operations: each.len(), each, ..Measured::default() })
+}
+
 /// Two mounts append to one file at once: every line must be there, each mount's in its order.
 fn append2(p: &Place, s: Sizes) -> io::Result<Option<Measured>> {
     let n = s.n / 4;
-    let appender = |me: usize, dir: &Path| {
-        let path = dir.join("log2");
-        each(n, move |i| append(&path, &format!("{me} {i}\n")))
-    };
-    let start = Instant::now();
-    let (mine, theirs) = std::thread::scope(|scope| {
-        let theirs = scope.spawn(|| appender(1, p.either()));
-        let mine = appender(0, &p.dir);
-        (mine, theirs.join().unwrap_or_else(|_| Err(io::Error::other("the other appender panicked"))))
-    });
-    let took = start.elapsed();
-    let each = [mine?, theirs?].into_iter().flatten().flat_map(|m| m.each).collect();
+    let measured = at_once(2, |me| each(n, |i| append(&p.in_turn(me).join("log2"), &format!("{me} {i}\n"))))?;
     let (lost, bad) = judge_lines(&fs::read(p.dir.join("log2"))?, n as u64);
-    Ok(Some(Measured { took, each, operations: 2 * n, faults: vec![("lost", lost), ("bad", bad)], bytes: 0 }))
+    Ok(Some(Measured { faults: vec![("lost", lost), ("bad", bad)], ..measured }))
+}
+
+/// Two mounts make files in one directory at once.
+fn create2(p: &Place, s: Sizes) -> io::Result<Option<Measured>> {
+    fs::create_dir(p.dir.join("both"))?;
+    at_once(2, |me| each(s.n / 4, |i| put(&p.in_turn(me).join(format!("both/{me}-{i}")), 1024, false))).map(Some)
 }
 
 /// Returns how many lines are missing, and how many are out of place. Each of two appenders wrote `n` lines.
@@ -221,7 +234,7 @@ fn judge_lines(text: &[u8], n: u64) -> (u64, u64) {
 fn pingpong(p: &Place, s: Sizes) -> io::Result<Option<Measured>> {
     let mut stale = 0;
     let measured = each(s.n / 4, |i| {
-        let (writer, reader) = if i % 2 == 0 { (&*p.dir, p.either()) } else { (p.either(), &*p.dir) };
+        let (writer, reader) = (p.in_turn(i), p.in_turn(i + 1));
         let wrote = format!("{i:08}");
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(writer.join("pp"))?;
         file.write_all_at(wrote.as_bytes(), 0)?;
@@ -278,25 +291,19 @@ fn randwrite(p: &Place, s: Sizes) -> io::Result<Option<Measured>> {
 }
 
 /// Sixteen programs write and sync pages at random, each in the file with this name.
-fn writers(p: &Place, s: Sizes, name: fn(u64) -> String) -> io::Result<Option<Measured>> {
-    const WRITERS: u64 = 16;
+fn writers(p: &Place, s: Sizes, name: fn(usize) -> String) -> io::Result<Option<Measured>> {
+    const WRITERS: usize = 16;
     const PAGES: u64 = 4_096;
-    let writer = |me: u64| {
+    let writer = |me: usize| {
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(p.dir.join(name(me)))?;
         file.set_len(PAGES * PAGE as u64)?;
-        let mut places = Places(me + 1);
-        each(s.n.div_ceil(WRITERS as usize), |_| {
+        let mut places = Places(me as u64 + 1);
+        each(s.n.div_ceil(WRITERS), |_| {
             file.write_all_at(&[b'y'; PAGE], places.next_below(PAGES) * PAGE as u64)?;
             file.sync_data()
         })
     };
-    let start = Instant::now();
-    let all = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..WRITERS).map(|me| scope.spawn(move || writer(me))).collect();
-        threads.into_iter().map(|thread| thread.join().expect("a writer ends")).collect::<io::Result<Vec<_>>>()
-    })?;
-    let each: Vec<Duration> = all.into_iter().flatten().flat_map(|measured| measured.each).collect();
-    Ok(Some(Measured { took: start.elapsed(), operations: each.len(), each, ..Measured::default() }))
+    at_once(WRITERS, writer).map(Some)
 }
 
 /// Lists the tree and looks at each entry. Each entry counts as one operation.
