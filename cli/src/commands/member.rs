@@ -136,10 +136,11 @@ async fn refuse_needless_loss(addresses: &[String], node: u64) -> Result<(), Fai
 
 /// Repeats a request during an election.
 async fn despite_election<T>(request: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    const ASK_EVERY: Duration = Duration::from_millis(100);
     let began = Instant::now();
     loop {
         match request().await {
-            Err(Failure::Unhealthy(_)) if began.elapsed() < ELECTED_WITHIN => tokio::time::sleep(LOOK_EVERY).await,
+            Err(Failure::Unhealthy(_)) if began.elapsed() < ELECTED_WITHIN => tokio::time::sleep(ASK_EVERY).await,
             outcome => return outcome,
         }
     }
@@ -220,9 +221,11 @@ fn unsure(nodes: &[NodeStatus]) -> Vec<String> {
     unsure.map(why).collect()
 }
 
-/// Takes the node at this address into the cluster. Returns its number and the list of members.
+/// Takes the node at this address into the cluster. Returns its number and the list of members. A node that
+/// asks twice becomes a member only once.
 pub(super) fn join(addresses: &[String], address: &str) -> Result<(NodeId, Members), Failure> {
-    let reply = runtime()?.block_on(order(addresses, Change::Join(address.to_owned())))?;
+    let reply =
+        runtime()?.block_on(despite_election(async || order(addresses, Change::Join(address.to_owned())).await))?;
     let member = |member: baton_proto::v1::Member| {
         let (votes, leaves, away, serves) = (member.votes, member.leaves, member.away, services(member.serves));
         (NodeId(member.id), Member { address: member.address, votes, leaves, away, serves })

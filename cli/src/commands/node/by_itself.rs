@@ -20,7 +20,7 @@ use baton_node::{NodeConfig, own_address, topology};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const PORT: u16 = 7400;
 /// Every address of this machine.
@@ -28,10 +28,6 @@ const EVERYWHERE: &str = "0.0.0.0:7400";
 /// The time to find a cluster. Machines that start at the same time find the first of them only when its cluster has
 /// formed.
 const FOUND_WITHIN: Duration = Duration::from_secs(60);
-/// A cluster that has no leader for a moment is asked again for this long.
-const TAKEN_IN_WITHIN: Duration = Duration::from_secs(15);
-/// The interval between two such questions.
-const ASK_EVERY: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Returns the node's configuration and the socket at which it listens. Everything that could keep the node from
@@ -96,7 +92,7 @@ impl Node {
         };
         let own = cluster.iter().find_map(own_address::towards);
         let address = self.address(listen, at, own);
-        let (id, members) = ask(&cluster, &address)?;
+        let (id, members) = member::join(&cluster, &address)?;
         baton_node::prepare(folder, id, &members)?;
         say!("the cluster took this node in as node {id}");
         Ok((id, members))
@@ -111,17 +107,6 @@ fn listens(before: Option<&str>) -> String {
         Some(_) if is_loopback(before) => before.to_owned(),
         Some((_, port)) => format!("0.0.0.0:{port}"),
         None => EVERYWHERE.into(),
-    }
-}
-
-/// Asks a cluster to take this node in. A node that asks twice becomes a member only once.
-fn ask(cluster: &[String], address: &str) -> Result<(NodeId, Members), Failure> {
-    let began = Instant::now();
-    loop {
-        match member::join(cluster, address) {
-            Err(Failure::Unhealthy(_)) if began.elapsed() < TAKEN_IN_WITHIN => std::thread::sleep(ASK_EVERY),
-            outcome => return outcome,
-        }
     }
 }
 

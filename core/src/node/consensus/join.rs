@@ -25,8 +25,8 @@
 //! in its sender's state. The node waits for the voters of all these lists, except for those that one of them shows as
 //! removed. A removed candidate cannot win: the entry that removed it is committed, and is not in its log.
 //!
-//! A member whose log is empty still says *fresh*: nothing can have been committed with its help, and nodes that have
-//! not heard from all others yet must be able to continue.
+//! A member whose log is empty says *fresh* until it has heard of a cluster: nothing can have been committed with its
+//! help, and nodes that have not heard from all others yet must be able to continue.
 
 use crate::node::config::Config;
 use crate::protocol::Roster;

@@ -37,7 +37,7 @@ pub(crate) struct AdminService {
 impl AdminService {
     /// A node that joins at the address of a listed one gets that node's number, which must be of use to it.
     async fn may_join_at(&self, address: &str) -> Result<(), Status> {
-        let status = self.node.status().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
+        let status = self.node.status().await.ok_or_else(stopped)?;
         let Some(listed) = status.peers.iter().find(|peer| peer.address == address) else { return Ok(()) };
         let is_taken = |why| format!("{address} is listed as the address of node {}, which {why}", listed.node);
         if listed.leaves {
@@ -55,7 +55,7 @@ impl AdminService {
 impl Admin for AdminService {
     async fn status(&self, request: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
         let caller = Caller::of(request.extensions())?;
-        let status = self.node.status().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
+        let status = self.node.status().await.ok_or_else(stopped)?;
         let mut reply = self.about.reply(&self.node, &status);
         if !caller.standing()?.1.reads_all() {
             // Both name other people's machines and paths.
@@ -71,7 +71,7 @@ impl Admin for AdminService {
     }
 
     async fn activity(&self, _: Request<v1::ActivityRequest>) -> Result<Response<v1::ActivityReply>, Status> {
-        let kept = self.node.kept().await.ok_or_else(|| Status::unavailable("the node has stopped"))?;
+        let kept = self.node.kept().await.ok_or_else(stopped)?;
         let node = self.node.clone();
         let reply = tokio::task::spawn_blocking(move || activity::reply(&node, kept)).await;
         reply.map(Response::new).map_err(|e| Status::internal(e.to_string()))
@@ -225,7 +225,6 @@ impl Admin for AdminService {
 
     async fn copies(&self, request: Request<v1::CopiesRequest>) -> Result<Response<v1::CopiesReply>, Status> {
         let of = request.into_inner().ino.map(Ino);
-        let stopped = || Status::unavailable("the node has stopped");
         let mut rows = self.node.copies(of, COPIES_LISTED + 1).await.ok_or_else(stopped)?;
         let more = rows.len() > COPIES_LISTED;
         rows.truncate(COPIES_LISTED);
@@ -235,4 +234,8 @@ impl Admin for AdminService {
         let node = self.node.id().0;
         Ok(Response::new(v1::CopiesReply { node, tokens, rows: rows.into_iter().map(copy_row).collect(), more }))
     }
+}
+
+fn stopped() -> Status {
+    Status::unavailable("the node has stopped")
 }
