@@ -28,7 +28,7 @@ pub(crate) struct AccessCommand {
 enum Sub {
     /// List the invited machines with their rights and their mounts
     Ls(Usual),
-    /// Change a machine's rights, at once. The machine has to mount again to use another folder, or to write again
+    /// Change a machine's rights. The machine may have to mount again to use another folder, or to write again
     Set {
         /// The name in `baton access ls`
         name: String,

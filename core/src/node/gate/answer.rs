@@ -8,7 +8,7 @@ use crate::node::io::{Conn, Output};
 use crate::node::state::Denied;
 use crate::protocol::{Item, ToPeer};
 use crate::session::{Reply, ToMount};
-use crate::types::{Cred, Errno, Ino, NodeId, Principal, SessionId};
+use crate::types::{AccessChange, Cred, Errno, Ino, NodeId, Principal, SessionId};
 use crate::view::Asking;
 
 /// A listing waits for tokens for at most this long.
@@ -251,6 +251,11 @@ impl Gate {
         if here.leads() {
             self.holders.reclaim(&[ino], here, out);
         }
+    }
+
+    /// Whether a change of the access list may be proposed now, without the loss of changes that a guest has made ahead.
+    pub(in crate::node) fn holders_allow(&mut self, change: &AccessChange, here: &Here) -> bool {
+        self.holders.allow(change, here)
     }
 
     pub(in crate::node) fn delegations_changed(&mut self, here: &Here) {

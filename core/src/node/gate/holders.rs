@@ -6,6 +6,7 @@
 //! ```
 //! A holder answers its programs by itself only under a lease, which it gets from the leader with the [`Terms`]. A silent
 //! holder loses only the objects that others wait for. Its session ends if a change of such an object comes later.
+//! So does that of a guest whose right to work ahead is gone. Therefore its leases end a moment before that right.
 //!
 //! Invariants:
 //! * a lease is given only from the latest state, and only to a session that is alive there;
@@ -25,7 +26,7 @@ use crate::node::outbox::Outbox;
 use crate::protocol::{Item, ToPeer};
 use crate::replicas::enough_replicas;
 use crate::session::ToMount;
-use crate::types::{Ino, NodeId, Numbers, SessionId, Space};
+use crate::types::{AccessChange, Ino, NodeId, Numbers, Principal, SessionId, Space};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -34,12 +35,16 @@ const SILENT_US: u64 = 2_600_000;
 const _: () = assert!(SILENT_US > DELEGATION_LEASE_US);
 /// The time after which a revocation counts as lost, and is proposed again.
 const REVOKE_AGAIN_US: u64 = 1_000_000;
+/// The time in which a guest's mounts send their last changes and return everything, before it is restricted.
+const WIND_DOWN_US: u64 = DELEGATION_LEASE_US + 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Holders {
     holders: BTreeMap<SessionId, Holder>,
     /// Questions that wait, each with one of the objects that it waits for.
     blocked: Vec<(Question, Ino)>,
+    /// The guests that get no lease because they are about to be restricted, each with the time of that.
+    winding_down: BTreeMap<Principal, u64>,
     ticked: u64,
 }
 
@@ -126,13 +131,24 @@ impl Holders {
         let view = here.state.read();
         let has_room = has_room(&view.spaces, here.consensus.voters(), &here.consensus.members().staying());
         Terms {
-            lasts: if has_room { DELEGATION_LEASE_US } else { 0 },
+            lasts: if has_room && !self.winding_down.contains_key(&question.who) { DELEGATION_LEASE_US } else { 0 },
             date: here.now.real.max(here.state.last_stamp()),
             has_rules: matches!(view.get(&Key::Rules), Ok(Some(Value::Rules(rules))) if !rules.0.is_empty()),
             has_locks: here.state.delegates_locks(),
             has_large: here.state.delegates_large(),
             has_handover: here.state.hands_over(),
         }
+    }
+
+    /// Whether a change of the access list may be proposed now. The node that asks repeats its order until then.
+    pub(super) fn allow(&mut self, change: &AccessChange, here: &Here) -> bool {
+        let (AccessChange::Set { name, rights }, list) = (change, here.state.access()) else { return true };
+        let guest = list.find(|guest| guest.invite.name == *name && guest.invite.rights.may_work_ahead());
+        let Some(who) = guest.filter(|_| !rights.may_work_ahead()).map(|(id, _)| Principal::Guest(id)) else {
+            return true;
+        };
+        !list.sessions_of(who).any(|session| self.holders.contains_key(&session))
+            || here.mono() >= *self.winding_down.entry(who).or_insert(here.mono() + WIND_DOWN_US)
     }
 
     /// Notes a sign of life. Over a narrow link, a renewal may wait for seconds after the journal.
@@ -202,6 +218,7 @@ impl Holders {
         // A pause of this node is no silence of a mount.
         let passed = (now - std::mem::replace(&mut self.ticked, now)).min(2 * TICK_US);
         let (sessions, delegations) = (here.state.sessions(), here.state.read().delegations.clone());
+        self.winding_down.retain(|_, at| now < *at + WIND_DOWN_US);
         self.holders.retain(|session, _| sessions.contains_key(session) || delegations.0.contains_key(session));
         for &session in delegations.0.keys() {
             let holder = self.of(session, now);

@@ -330,7 +330,6 @@ impl Leader {
         match message {
             ToPeer::Parted { tree: id, neighbour } if id == tree.id => self.seats.part(from, neighbour, here.mono()),
             ToPeer::OpenSession { who, client, nonce } => self.queue.push(Item::open_session(who, client, nonce)),
-            ToPeer::Access(order) => self.change_access(order, here),
             // The report of a new replica counts only if the node has not restarted since, because it may have lost its
             // disk.
             ToPeer::Replicated { slice, instead_of, incarnation }

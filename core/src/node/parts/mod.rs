@@ -77,10 +77,9 @@ impl Parts {
                 here.principals.remove(&conn);
             }
             Input::MountIs(conn, who) => _ = here.principals.insert(conn, who),
+            Input::Access(order) if self.leader.is_some() => self.change_access(order, here),
             Input::Access(order) => {
-                if let Some(leader) = &mut self.leader {
-                    leader.change_access(order, here);
-                } else if let Some(leader) = consensus.leader() {
+                if let Some(leader) = consensus.leader() {
                     out.send(leader, ToPeer::Access(order));
                 }
             }

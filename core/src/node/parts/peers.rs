@@ -6,7 +6,7 @@ use crate::node::here::Here;
 use crate::node::outbox::Outbox;
 use crate::protocol::{ToPeer, TreeId};
 use crate::session::ToMount;
-use crate::types::NodeId;
+use crate::types::{AccessOrder, NodeId};
 
 impl Parts {
     pub(super) fn peer_says(&mut self, from: NodeId, message: ToPeer, here: &mut Here, out: &mut Outbox) -> Next {
@@ -55,6 +55,7 @@ impl Parts {
                 self.settle_claims(here, out);
             }
             ToPeer::EndSession(session) => self.end_session(session, here, out),
+            ToPeer::Access(order) => self.change_access(order, here),
             ToPeer::Spaces(spaces) => here.spaces_came(from, spaces),
             ToPeer::Ask { who, session, id, cred, query } => {
                 self.gate.ask_from_peer((from, id, who, session), cred, query, here, out)
@@ -92,6 +93,15 @@ impl Parts {
             }
         }
         Next::Nothing
+    }
+
+    /// Proposes a change of the access list, if this node leads.
+    pub(super) fn change_access(&mut self, order: AccessOrder, here: &Here) {
+        if let Some(leader) = &mut self.leader
+            && self.gate.holders_allow(&order.change, here)
+        {
+            leader.change_access(order, here);
+        }
     }
 
     /// Renews a node's lease on its tokens, up to the time until which this node is sure to lead.

@@ -2,13 +2,14 @@
 
 use super::hostile::{Hostile, call, connect, ino, name, read, write};
 use super::site::{SOON, Site};
-use crate::semantics::ahead::is_delegated;
+use crate::semantics::ahead::{held_file, is_delegated};
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::session::{Command, ToNode};
 use baton_core::types::{Cookie, Cred, Errno, Ino, SliceId};
 use baton_tests::harness::{eventually, is_root, sh, sh_within, skip, try_sh};
+use rustix::fs::OFlags;
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
@@ -264,6 +265,24 @@ fn programs_work_in_a_restricted_mount_while_its_node_is_lost() {
     assert_eq!(sh(mount.dir(), "cp g c; mv a d; flock c rm -r d g; ls"), "c\n");
     assert_eq!(std::io::copy(&mut &open, &mut std::io::sink()).unwrap(), 3 << 20);
     site.shell.sh(&format!("baton cat /in/c | cmp - {}", mount.path("c").display()));
+}
+
+#[test]
+fn a_busy_mount_keeps_its_changes_and_locks_when_it_is_restricted() {
+    let site = Site::start(1);
+    let (own, mount) = (site.cluster.mount(), site.mount("laptop", ""));
+    let (mut file, mut lines) = (held_file(&site.cluster, &mount, "log", OFlags::empty()), 0);
+    file.set_len(0).and(file.set_permissions(Permissions::from_mode(0o666))).and(file.lock()).unwrap();
+    std::thread::scope(|scope| {
+        let restriction = scope.spawn(|| site.shell.sh("baton access set laptop --no-root"));
+        while !restriction.is_finished() {
+            file.write_all(b"\n").unwrap();
+            lines += 1;
+        }
+    });
+    file.write_all(b"\n").and(file.sync_all()).unwrap();
+    assert_eq!(fs::metadata(own.path("log")).unwrap().len(), lines + 1);
+    assert!(File::open(own.path("log")).unwrap().try_lock().is_err());
 }
 
 #[test]
