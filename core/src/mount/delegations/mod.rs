@@ -222,11 +222,11 @@ impl Delegations {
                 self.numbers.push_back(first.0..first.0 + RESERVED_AT_ONCE);
                 self.reserves_from = now;
             }
+            (Op::Reserve(_), _) => self.reserves_from = now + RESERVE_AGAIN_US,
             // The mount has no copy of a file that a program keeps open and writes.
             (Op::Write(_), Reply::Done(Answer::Written { attr, .. })) => {
                 self.habits.has_reached(attr.ino, attr.version)
             }
-            (Op::Reserve(_), _) => self.reserves_from = now + RESERVE_AGAIN_US,
             (_, Reply::Done(Answer::Delegated(ino))) => {
                 op.names().into_iter().for_each(|(dir, name)| self.hint(dir, name, *ino))
             }

@@ -6,7 +6,7 @@
 //! ```
 //! A holder answers its programs by itself only under a lease, which it gets from the leader with the [`Terms`]. A silent
 //! holder loses only the objects that others wait for. Its session ends if a change of such an object comes later.
-//! So does that of a guest whose right to work ahead is gone. Therefore its leases end a moment before that right.
+//! A guest's session ends too if it works ahead without the right to. So its leases end before it is restricted.
 //!
 //! Invariants:
 //! * a lease is given only from the latest state, and only to a session that is alive there;
