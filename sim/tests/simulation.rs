@@ -72,10 +72,10 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
     // In 15,068, a notice overtakes the attributes for a read. In 29,325, a fence overtakes the reply to a create.
     // In 15,840, a fence overtakes the answer to an open. In 21,122, a fenced mount uses a file that is being freed.
     // In 24,664, a notice overtakes the reply to a truncation. In 23,713, a `chown` overtakes that to an open.
-    // In 7,078, a late change finds another mount's file in a revoked directory.
-    for seed in (1..=20)
-        .chain([162, 5_988, 7_078, 8_590, 15_068, 15_840, 20_825, 21_122, 23_713, 24_664, 29_325, 48_709, 49_679])
-    {
+    // In 7,078, a late change finds another mount's file in a revoked directory. In 42,489, a `chown` overtakes a lookup.
+    for seed in (1..=20).chain([
+        162, 5_988, 7_078, 8_590, 15_068, 15_840, 20_825, 21_122, 23_713, 24_664, 29_325, 42_489, 48_709, 49_679,
+    ]) {
         let verdict = run(Plan { guests: (17..=20).contains(&seed), ..Plan::new(seed, Size::Small).working_ahead() });
         total.add(&verdict.stats);
         assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);

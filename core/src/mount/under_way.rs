@@ -125,6 +125,12 @@ impl Calls {
         self.running.values().any(|running| running.call.writes_mapped() == Some(ino))
     }
 
+    /// Returns the beginning of the oldest lookup or listing.
+    pub(super) fn finding_names_since(&self) -> Option<u64> {
+        let finds = |running: &&Running| matches!(running.call, Call::Ask(Query::Lookup(_) | Query::ReadDir(_)));
+        self.running.values().filter(finds).map(|running| running.began).min()
+    }
+
     /// Returns the oldest call that may still open an object.
     pub(super) fn oldest_open(&self) -> Option<CallId> {
         self.iter().find(|(_, running)| running.call.opens()).map(|(id, _)| id)

@@ -40,7 +40,8 @@ impl Kernel {
         if let Ok(End::Done(done)) = outcome {
             self.locations.learn(&running.call, done);
         }
-        if !running.under_copies || !mount.copies.lease.is_valid(mount.now) {
+        let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running.began, mount));
+        if has_other_owner || !running.under_copies || !mount.copies.lease.is_valid(mount.now) {
             return Valid::default();
         }
         let found = outcome.as_ref().ok().and_then(End::shows);
@@ -76,6 +77,25 @@ impl Kernel {
                 Some(name) => validity_of_name(&name, found, mount.copies, mount.now),
                 None => Valid::default(),
             },
+        }
+    }
+
+    /// Notes the owners in an answer. Returns whether the kernel may go by another owner for any of its objects.
+    fn show_owners(&mut self, end: &End, asked: u64, mount: &Context<'_>) -> bool {
+        let mut show = |attr| self.owners.shown(attr, asked, mount.now);
+        match end {
+            End::Done(Done::Answer(Answer::Attr(attr))) => show(attr),
+            // Only a listing that has waited, or that overtakes a lookup, is worth the time for each entry.
+            End::Done(Done::Answer(Answer::Listing { entries, .. }))
+                if asked < mount.now || mount.programs.calls.finding_names_since().is_some() =>
+            {
+                entries.iter().filter_map(|entry| entry.attr.as_ref()).fold(false, |differs, attr| show(attr) | differs)
+            }
+            End::Opened(attr) => {
+                show(attr);
+                false
+            }
+            End::Done(_) => false,
         }
     }
 

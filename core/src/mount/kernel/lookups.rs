@@ -13,7 +13,7 @@ use crate::types::Object;
 use std::collections::BTreeMap;
 
 /// The time in which any thread takes its answer.
-const ANSWER_US: u64 = 50_000;
+pub(super) const ANSWER_US: u64 = 50_000;
 
 #[derive(Default)]
 pub(super) struct Lookups {

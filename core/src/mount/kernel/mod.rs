@@ -49,6 +49,7 @@ use leaving::Leaving;
 use listings::Listings;
 use locations::Locations;
 use lookups::Lookups;
+use owners::Owners;
 use pages::Pages as KernelPages;
 use std::collections::BTreeMap;
 
@@ -68,6 +69,7 @@ pub(super) struct Kernel {
     locations: Locations,
     listings: Listings,
     lookups: Lookups,
+    owners: Owners,
     /// The objects that this mount itself changed a moment ago, and when the last reply came.
     changed: BTreeMap<Ino, u64>,
     /// The objects that a command under way changes although its call has timed out, each with the last such call.
@@ -101,6 +103,9 @@ impl Kernel {
         mount.copies.count_recalled(objects.len());
         self.listings.recalled(&objects, mount.now);
         for object in objects {
+            if let Object::Rights(ino) = object {
+                self.owners.recalled(ino, mount.now);
+            }
             let comes = self.comes_with_a_reply(&object, mount);
             if !self.leaving.contains_key(&object) {
                 self.take_file_of(&object, mount);
@@ -282,6 +287,7 @@ impl Kernel {
 
     pub(super) fn tick(&mut self, mount: &mut Context<'_>) {
         self.lookups.sweep(mount.now);
+        self.owners.forget_before(mount.programs.calls.finding_names_since().unwrap_or(mount.now));
         self.tell(mount);
         let over = self.leaving.iter().filter(|(object, leaving)| self.is_over(object, leaving, mount));
         let over: Vec<Object> = over.map(|(object, _)| object.clone()).collect();

@@ -12,11 +12,52 @@
 //! Invariant: the kernel knows a name only while there is a copy of the rights of its object, or while these rights are
 //! leaving and wait for the name.
 //!
+//! The kernel drops the attributes of a slow answer if it has heard of the object since it asked, and keeps the name all
+//! the same. So such an answer gives a name no time, unless the owner is the one that the kernel has heard ([`Owners`]).
+//!
 //! Programs that have a file open need no name for it: there the kernel goes by the old owner until somebody asks for
 //! the file's attributes (docs/semantics).
 
+use super::lookups::ANSWER_US;
 use crate::mount::copies::Copies;
-use crate::types::{Ino, Object};
+use crate::types::{Attr, Ino, Object};
+use std::collections::BTreeMap;
+
+/// The owners that the kernel has heard of lately.
+#[derive(Default)]
+pub(super) struct Owners(BTreeMap<Ino, Heard>);
+
+#[derive(Default)]
+struct Heard {
+    owner: u32,
+    /// The times until which news of this owner may reach the kernel, and news of any earlier one.
+    until: u64,
+    earlier_until: u64,
+}
+
+impl Owners {
+    /// Notes an answer that shows these attributes. Returns whether the kernel may go by another owner all the same,
+    /// because it has heard of that one after it asked.
+    pub(super) fn shown(&mut self, attr: &Attr, asked: u64, now: u64) -> bool {
+        let heard = self.0.entry(attr.ino).or_default();
+        if heard.owner != attr.uid {
+            heard.earlier_until = heard.until;
+        }
+        (heard.owner, heard.until) = (attr.uid, now + ANSWER_US);
+        asked < heard.earlier_until
+    }
+
+    /// Notes that the owner of an object may change. The notice about its attributes counts as news for the kernel.
+    pub(super) fn recalled(&mut self, ino: Ino, now: u64) {
+        let heard = self.0.entry(ino).or_default();
+        (heard.until, heard.earlier_until) = (heard.until.max(now), heard.earlier_until.max(now));
+    }
+
+    /// Forgets the news that had reached the kernel before this time.
+    pub(super) fn forget_before(&mut self, time: u64) {
+        self.0.retain(|_, heard| time < heard.until);
+    }
+}
 
 /// Returns until when the kernel, which is about to be told what a name stands for, may know it; 0 if not at all.
 pub(super) fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: Ino, longest: u64, now: u64) -> u64 {

@@ -316,6 +316,23 @@ fn a_notice_waits_until_each_thread_that_has_looked_the_name_up_has_made_another
 }
 
 #[test]
+fn a_lookup_that_a_change_of_the_owner_has_overtaken_gives_its_name_no_time() {
+    let mut s = Script::leased(&lookup("f"));
+    s.out.clear();
+    s.call(Call::Ask(lookup("f")));
+    let question = |message| if let ToNode::Ask { id, .. } = message { Some(id) } else { None };
+    let id = s.told().into_iter().find_map(question).expect("a question");
+    s.wait(1_000);
+    s.says(ToMount::Recall(vec![RIGHTS]));
+    s.wait(60_000);
+    s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts: of_name("f") });
+    assert_eq!(s.valid(), Some(Valid::default()));
+    s.out.clear();
+    s.call(Call::Ask(lookup("f")));
+    assert!(s.valid().is_some_and(|valid| valid.entry > s.now));
+}
+
+#[test]
 fn the_kernel_keeps_no_name_without_the_rights_of_what_it_stands_for() {
     let mut s = Script::leased(&lookup("f"));
     let without = of_name("f").into_iter().filter(|fact| fact.object != RIGHTS).collect();
