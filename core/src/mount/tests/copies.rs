@@ -320,8 +320,7 @@ fn a_lookup_that_a_change_of_the_owner_has_overtaken_gives_its_name_no_time() {
     let mut s = Script::leased(&lookup("f"));
     s.out.clear();
     s.call(Call::Ask(lookup("f")));
-    let question = |message| if let ToNode::Ask { id, .. } = message { Some(id) } else { None };
-    let id = s.told().into_iter().find_map(question).expect("a question");
+    let id = s.asked()[0];
     s.wait(1_000);
     s.says(ToMount::Recall(vec![RIGHTS]));
     s.wait(60_000);

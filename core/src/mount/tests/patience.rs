@@ -23,7 +23,7 @@ impl Script {
         s
     }
 
-    fn asked(&mut self) -> Vec<u64> {
+    pub(super) fn asked(&mut self) -> Vec<u64> {
         let id = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
         self.told().into_iter().filter_map(id).collect()
     }
