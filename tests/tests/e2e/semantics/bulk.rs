@@ -98,17 +98,19 @@ fn a_change_of_one_listed_file_costs_each_mount_one_recall() {
     });
 }
 
+/// About 27,000 files fit. While the kernel may keep them all, the mount has no room for a page and asks for single files.
+/// The delay makes the number of these questions independent of the processor's speed.
 #[test]
 fn a_directory_larger_than_the_cache_comes_in_bulk() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "many");
-    place.sh("mkdir many; cd many; seq 24000 | xargs touch; baton put . $T");
-    let (leader, options) = (cluster.address(cluster.leader()), ["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
+    place.sh("mkdir many; cd many; seq 36000 | xargs touch; baton put . $T");
+    let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(2)).address();
     let mount = eventually_ok(TRIES_FOR, || {
-        let mount = Mount::start_with(&format!("{leader}:/many"), &options);
-        assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "24000\n");
+        let mount = Mount::start_with(&format!("{far}:/many"), &["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
+        assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "36000\n");
         let (asked, copies) = (metric(&mount, "asked_total"), metric(&mount, "copies"));
-        assert!(asked > 0 && copies < 3 * 24_000, "{}", mount.metrics());
+        assert!(asked > 0 && copies < 3 * 36_000, "{asked} questions brought {copies} copies");
         if asked < 2_000 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
     });
     place.sh("for name in 1 4000 8000; do baton append $T/$name text; done");
