@@ -127,8 +127,7 @@ impl Calls {
 
     /// Returns the beginning of the oldest lookup or listing.
     pub(super) fn finding_names_since(&self) -> Option<u64> {
-        let finds = |running: &&Running| matches!(running.call, Call::Ask(Query::Lookup(_) | Query::ReadDir(_)));
-        self.running.values().filter(finds).map(|running| running.began).min()
+        self.running.values().filter(|running| running.call.finds_names()).map(|running| running.began).min()
     }
 
     /// Returns the oldest call that may still open an object.

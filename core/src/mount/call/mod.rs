@@ -212,6 +212,11 @@ impl Call {
     pub fn opens(&self) -> bool {
         matches!(self, Call::Open { .. } | Call::Create(_))
     }
+
+    /// Whether the call is a lookup or a listing.
+    pub(super) fn finds_names(&self) -> bool {
+        matches!(self, Call::Ask(Query::Lookup(_) | Query::ReadDir(_)))
+    }
 }
 
 /// The good answer to a [`Call`].

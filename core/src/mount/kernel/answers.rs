@@ -40,8 +40,9 @@ impl Kernel {
         if let Ok(End::Done(done)) = outcome {
             self.locations.learn(&running.call, done);
         }
-        let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running.began, mount));
-        if has_other_owner || !running.under_copies || !mount.copies.lease.is_valid(mount.now) {
+        let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running, mount));
+        let is_under_copies = running.under_copies && mount.copies.lease.is_valid(mount.now);
+        if !is_under_copies || has_other_owner && running.call.finds_names() {
             return Valid::default();
         }
         let found = outcome.as_ref().ok().and_then(End::shows);
@@ -81,7 +82,8 @@ impl Kernel {
     }
 
     /// Notes the owners in an answer. Returns whether the kernel may go by another owner for any of its objects.
-    fn show_owners(&mut self, end: &End, asked: u64, mount: &Context<'_>) -> bool {
+    fn show_owners(&mut self, end: &End, running: &Running, mount: &Context<'_>) -> bool {
+        let asked = running.began;
         let mut show = |attr| self.owners.shown(attr, asked, mount.now);
         match end {
             End::Done(Done::Answer(Answer::Attr(attr))) => show(attr),
@@ -91,11 +93,9 @@ impl Kernel {
             {
                 entries.iter().filter_map(|entry| entry.attr.as_ref()).fold(false, |differs, attr| show(attr) | differs)
             }
-            End::Opened(attr) => {
-                show(attr);
-                false
-            }
-            End::Done(_) => false,
+            // The reply to an OPEN has only the handle.
+            End::Opened(attr) if !matches!(running.call, Call::Open { .. }) => show(attr),
+            _ => false,
         }
     }
 

@@ -104,7 +104,7 @@ impl Kernel {
         self.listings.recalled(&objects, mount.now);
         for object in objects {
             if let Object::Rights(ino) = object {
-                self.owners.recalled(ino, mount.now);
+                self.owners.may_differ(ino, mount.now);
             }
             let comes = self.comes_with_a_reply(&object, mount);
             if !self.leaving.contains_key(&object) {
@@ -229,6 +229,9 @@ impl Kernel {
     /// Notes that the kernel carried out a notice. If it did not know the object, an answer about it may still be on
     /// its way. Returns the calls whose answers waited for that.
     pub(super) fn forgot(&mut self, what: Forget, knew: bool, mount: &mut Context<'_>) -> Vec<CallId> {
+        if knew && let Forget::Attr(ino) | Forget::Pages { ino, .. } = what {
+            self.owners.may_differ(ino, mount.now);
+        }
         let object = match &what {
             Forget::Location(dir, name) => return self.locations.forgotten(*dir, name.clone()),
             Forget::Name(dir, name) | Forget::UsedName(dir, name) => Object::Entry(*dir, name.clone()),

@@ -47,8 +47,9 @@ impl Owners {
         asked < heard.earlier_until
     }
 
-    /// Notes that the owner of an object may change. The notice about its attributes counts as news for the kernel.
-    pub(super) fn recalled(&mut self, ino: Ino, now: u64) {
+    /// Notes a recall of an object's rights, or a notice about its attributes. A notice is news without an owner: the
+    /// kernel keeps the one that it has, whichever that is.
+    pub(super) fn may_differ(&mut self, ino: Ino, now: u64) {
         let heard = self.0.entry(ino).or_default();
         (heard.until, heard.earlier_until) = (heard.until.max(now), heard.earlier_until.max(now));
     }

@@ -332,6 +332,22 @@ fn a_lookup_that_a_change_of_the_owner_has_overtaken_gives_its_name_no_time() {
 }
 
 #[test]
+fn a_lookup_that_a_notice_about_its_file_has_overtaken_gives_its_name_no_time() {
+    let time_after = |knew| {
+        let mut s = Script::leased(&lookup("f"));
+        s.out.clear();
+        s.call(Call::Ask(lookup("f")));
+        let id = s.asked()[0];
+        s.wait(1_000);
+        s.forgot(WHOLE, knew);
+        s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts: of_name("f") });
+        s.valid().expect("a reply").entry
+    };
+    assert_eq!(time_after(true), 0);
+    assert!(time_after(false) > 0, "a kernel without the file takes the answer's owner");
+}
+
+#[test]
 fn the_kernel_keeps_no_name_without_the_rights_of_what_it_stands_for() {
     let mut s = Script::leased(&lookup("f"));
     let without = of_name("f").into_iter().filter(|fact| fact.object != RIGHTS).collect();
