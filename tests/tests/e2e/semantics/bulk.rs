@@ -107,7 +107,7 @@ fn a_directory_larger_than_the_cache_comes_in_bulk() {
     place.sh("mkdir many; cd many; seq 36000 | xargs touch; baton put . $T");
     let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(2)).address();
     let mount = eventually_ok(TRIES_FOR, || {
-        let mount = Mount::start_with(&format!("{far}:/many"), &["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
+        let mount = Mount::start_with(&format!("{far}:/many"), &["-o", "cache=16M,stay", "--metrics", "127.0.0.1:0"]);
         assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "36000\n");
         let (asked, copies) = (metric(&mount, "asked_total"), metric(&mount, "copies"));
         assert!(asked > 0 && copies < 3 * 36_000, "{asked} questions brought {copies} copies");
@@ -139,7 +139,7 @@ fn a_walk_far_from_the_nodes_waits_for_few_of_its_directories() {
     place.sh("for d in $(seq 20); do mkdir $d; (cd $d; seq 10 | xargs touch); done; baton put . $T");
     let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
     eventually_ok(TRIES_FOR, || {
-        let mount = Mount::start_with(&far, &["--metrics", "127.0.0.1:0"]);
+        let mount = Mount::start_with(&far, &["-o", "stay", "--metrics", "127.0.0.1:0"]);
         let began = Instant::now();
         assert_eq!(sh(mount.dir(), "ls -lR tree | grep -c ^-"), "200\n");
         let (took, asked) = (began.elapsed(), metric(&mount, "asked_total"));
@@ -156,7 +156,7 @@ fn readers_far_from_the_nodes_ask_for_few_of_their_bytes_and_see_changes() {
     let sum = place.sh(&format!("{made}; cat * | cksum"));
     let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
     let mount = eventually_ok(TRIES_FOR, || {
-        let mount = Mount::start_with(&far, &["--metrics", "127.0.0.1:0"]);
+        let mount = Mount::start_with(&far, &["-o", "stay", "--metrics", "127.0.0.1:0"]);
         let began = Instant::now();
         assert_eq!(sh(mount.dir(), "cat read/* | cksum"), sum);
         let asked = metric(&mount, "asked_total");
@@ -215,7 +215,7 @@ fn a_holder_asks_for_few_of_its_own_files_and_reads_its_later_changes() {
 fn writers_to_one_file_do_not_wait_for_each_other() {
     let cluster = Cluster::start();
     let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
-    let mount = Mount::start_with(&far, &["-o", "parallel_writes", "--metrics", "127.0.0.1:0"]);
+    let mount = Mount::start_with(&far, &["-o", "parallel_writes,durable=op,stay", "--metrics", "127.0.0.1:0"]);
     let file = &File::create(mount.path("image")).unwrap();
     file.set_len(8).unwrap();
     eventually_ok(TRIES_FOR, || {
