@@ -8,7 +8,7 @@ use baton_core::meta::ops::*;
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::session::{Command, ToNode};
 use baton_core::types::{Cookie, Cred, Errno, Ino, SliceId};
-use baton_tests::harness::{eventually, is_root, sh, sh_within, skip, try_sh};
+use baton_tests::harness::{eventually, go_first, is_root, sh, sh_within, skip, try_sh};
 use rustix::fs::OFlags;
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;
@@ -269,6 +269,7 @@ fn programs_work_in_a_restricted_mount_while_its_node_is_lost() {
 
 #[test]
 fn a_busy_mount_keeps_its_changes_and_locks_when_it_is_restricted() {
+    go_first();
     let site = Site::start(1);
     let (own, mount) = (site.cluster.mount(), site.mount("laptop", ""));
     let (mut file, mut lines) = (held_file(&site.cluster, &mount, "log", OFlags::empty()), 0);

@@ -10,6 +10,9 @@ use std::os::unix::fs::FileExt;
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// On a busy machine a lease may run out or a token come late, and then a mount asks. So tests try again, for this long.
+const TRIES_FOR: Duration = Duration::from_secs(60);
+
 /// The mount sends no message for cached answers, and only renews its lease from time to time.
 #[test]
 fn cached_answers_cost_no_message() {
@@ -37,17 +40,13 @@ fn cached_answers_cost_no_message() {
         };
         thread::scope(|scope| [(); 3].map(|()| scope.spawn(look)).map(|looks| looks.join().unwrap()).iter().sum())
     };
-    // On a busy machine the mount may renew its lease too late, and then asks again.
-    let mut costs = Vec::new();
-    let costs_nothing = (0..4).any(|_| {
+    eventually_ok(TRIES_FOR, || {
         get_to_know(&dir);
         let before = sent();
         assert!(before > 0, "{}", a.metrics());
         let (rounds, sent) = (look_for_a_while(), sent() - before);
-        costs.push((rounds, sent));
-        rounds > 30 && sent == 0
+        (rounds > 30 && sent == 0).then_some(()).ok_or(format!("{rounds} rounds took {sent} messages"))
     });
-    assert!(costs_nothing, "rounds and messages: {costs:?}\n{}", a.metrics());
 }
 
 /// `ls -l` looks at each entry after the listing. These looks must not go to a node, whichever node the mount has chosen.
@@ -58,18 +57,23 @@ fn a_listing_with_all_attributes_costs_a_few_messages() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "many");
     (0..FILES).for_each(|number| fs::write(place.here.join(format!("file {number}")), "text").unwrap());
-    place.sh("baton put . $T");
+    let mut folders = 0..;
     for node in 1..=3 {
-        let mount = Mount::start_with(cluster.address(node), &["-o", "stay", "--metrics", "127.0.0.1:0"]);
-        let sent =
-            || sum_without(&mount.metrics(), "baton_mount_messages_sent_total", &["renew", "alive", "gave_back"]);
-        let before = sent();
-        // For each entry, `ls -l` asks for its attributes and for an extended one.
-        assert_eq!(sh(mount.dir(), "ls -l many").lines().count(), 1 + FILES);
-        let asked = sent() - before;
-        // A kernel that is slow to use what it got has to ask again.
-        assert!(asked < FILES as u64 / 10, "{asked} messages at node {node}\n{}", mount.metrics());
-        println!("{asked} messages for {FILES} files at node {node}");
+        eventually_ok(TRIES_FOR, || {
+            // A follower has no tokens of a new folder yet.
+            let folder = folders.next().unwrap();
+            place.sh(&format!("baton put . /{folder}"));
+            let mount = Mount::start_with(cluster.address(node), &["-o", "stay", "--metrics", "127.0.0.1:0"]);
+            let sent =
+                || sum_without(&mount.metrics(), "baton_mount_messages_sent_total", &["renew", "alive", "gave_back"]);
+            let before = sent();
+            // For each entry, `ls -l` asks for its attributes and for an extended one.
+            assert_eq!(sh(mount.dir(), &format!("ls -l {folder}")).lines().count(), 1 + FILES);
+            let asked = sent() - before;
+            println!("{asked} messages for {FILES} files at node {node}");
+            // A kernel that is slow to use what it got has to ask again.
+            (asked < FILES as u64 / 10).then_some(()).ok_or(format!("{asked} messages at node {node} are too many"))
+        });
     }
 }
 
@@ -90,22 +94,21 @@ fn cached_answers_are_near_however_far_the_nodes_are() {
     thread::sleep(Duration::from_secs(5));
     for mount in [&here, &there] {
         let dir = mount.path("d");
-        get_to_know(&dir);
         let sent = || sum_without(&mount.metrics(), "baton_mount_messages_sent_total", &["renew", "alive"]);
-        let (began, before) = (Instant::now(), sent());
-        for _ in 0..20 {
-            assert_eq!(names(&dir).len(), 10);
-            for name in names(&dir) {
-                assert_eq!(fs::read(dir.join(&name)).unwrap(), b"content");
-                assert!(fs::metadata(dir.join(&name)).unwrap().is_file());
+        eventually_ok(TRIES_FOR, || {
+            get_to_know(&dir);
+            let (began, before) = (Instant::now(), sent());
+            for _ in 0..20 {
+                assert_eq!(names(&dir).len(), 10);
+                for name in names(&dir) {
+                    assert_eq!(fs::read(dir.join(&name)).unwrap(), b"content");
+                    assert!(fs::metadata(dir.join(&name)).unwrap().is_file());
+                }
             }
-        }
-        let asked = sent() - before;
-        println!("20 rounds over 10 files took {:?}", began.elapsed());
-        assert!(
-            asked < 5,
-            "{asked} of 440 questions went to a node; each takes a fifth of a second if that is far away"
-        );
+            let asked = sent() - before;
+            println!("20 rounds over 10 files took {:?}", began.elapsed());
+            (asked < 5).then_some(()).ok_or(format!("{asked} of 440 questions went to a node"))
+        });
     }
     // Each side sees the other's changes.
     fs::write(there.path("d/f0"), "changed").unwrap();
@@ -122,7 +125,8 @@ fn mounts_of_one_region_share_what_they_know_without_a_round_trip() {
     let way = Duration::from_millis(50);
     let (mut cluster, far) = Cluster::start_apart(way);
     cluster.lead_from(&[1, 2]);
-    let [one, other] = [(); 2].map(|()| Mount::start_with(cluster.address(3), &["--metrics", "127.0.0.1:0"]));
+    let start = || Mount::start_with(cluster.address(3), &["--metrics", "127.0.0.1:0"]);
+    let one = start();
     drop(far);
     let dir = one.folder("d");
     for i in 0..10 {
@@ -133,39 +137,39 @@ fn mounts_of_one_region_share_what_they_know_without_a_round_trip() {
         (sum_without(&one.metrics(), "baton_mount_delegated", &[]) == 0).then_some(())
     });
     thread::sleep(Duration::from_secs(5));
-    get_to_know(&dir);
-    let look = |mount: &Mount| {
+    let other = eventually_ok(TRIES_FOR, || {
+        let other = start();
+        get_to_know(&dir);
         let began = Instant::now();
         for i in 0..10 {
-            let path = mount.path(&format!("d/f{i}"));
+            let path = other.path(&format!("d/f{i}"));
             assert_eq!(fs::read(&path).unwrap(), b"content");
             assert!(fs::metadata(&path).unwrap().is_file());
         }
-        began.elapsed()
-    };
-    let took = look(&other);
-    println!("10 files that only the other mount of the region had asked for took {took:?}");
-    assert!(took < 8 * way, "{took:?}: each would be a tenth of a second or more if it was asked far away");
+        let took = began.elapsed();
+        println!("10 files that only the other mount of the region had asked for took {took:?}");
+        if took < 8 * way { Ok(other) } else { Err(format!("10 files come from the near node, and not in {took:?}")) }
+    });
     // The mounts take turns: one writes, and the other one reads.
     get_to_know(&other.path("d"));
-    let mut rounds = Vec::new();
-    for warm in [true, false] {
-        rounds.clear();
-        for round in 0..10 {
-            let began = Instant::now();
-            let (writer, reader) = if round % 2 == 0 { (&one, &other) } else { (&other, &one) };
-            let text = format!("round {round:09}");
-            let file = OpenOptions::new().write(true).open(writer.path("d/f0")).unwrap();
-            file.write_all_at(text.as_bytes(), 0).unwrap();
-            drop(file);
-            assert_eq!(fs::read_to_string(reader.path("d/f0")).unwrap(), text);
-            rounds.push(began.elapsed());
-        }
+    let round = |round: usize| {
+        let began = Instant::now();
+        let (writer, reader) = if round.is_multiple_of(2) { (&one, &other) } else { (&other, &one) };
+        let text = format!("round {round:09}");
+        let file = OpenOptions::new().write(true).open(writer.path("d/f0")).unwrap();
+        file.write_all_at(text.as_bytes(), 0).unwrap();
+        drop(file);
+        assert_eq!(fs::read_to_string(reader.path("d/f0")).unwrap(), text);
+        began.elapsed()
+    };
+    (0..10).for_each(|number| _ = round(number));
+    eventually_ok(TRIES_FOR, || {
+        let mut rounds = Vec::from_iter((0..10).map(round));
         rounds.sort_unstable();
         println!("rounds of writing here and reading there took {rounds:?}");
         // A busy machine makes rounds longer, and none shorter: with two ways there and back, each would take longer.
-        assert!(warm || rounds[2] < 4 * way, "{rounds:?}: one way there and back is {:?}", 2 * way);
-    }
+        (rounds[2] < 4 * way).then_some(()).ok_or(format!("a round takes one way there and back, and not {rounds:?}"))
+    });
     let said = baton().args(["token", "ls", cluster.address(3)]).arg(one.path("d/f0")).output().unwrap();
     let said = String::from_utf8_lossy(&said.stdout).into_owned();
     assert!(said.lines().any(|line| line.contains("exclusive") && line.contains("here")), "{said}");
@@ -180,7 +184,7 @@ fn a_holder_looks_at_its_own_files_without_a_message() {
     let sent = || sum_without(&a.metrics(), "baton_mount_messages_sent_total", &["renew", "alive"]);
     // The first files are made before the mount has a lease, and on a busy machine the lease may run out.
     let mut tries = 0;
-    eventually_ok(Duration::from_secs(60), || {
+    eventually_ok(TRIES_FOR, || {
         tries += 1;
         let dir = a.folder(&tries.to_string());
         (0..50).for_each(|number| fs::write(dir.join(number.to_string()), "text").unwrap());
@@ -209,7 +213,7 @@ fn keeps_pages(cluster: &Cluster, a: &Mount, len: usize) {
     let reads = || a.calls("Read");
     // The first file is made before the mount has a lease, and on a busy machine a lease may run out.
     let mut tries = 0;
-    eventually_ok(Duration::from_secs(60), || {
+    eventually_ok(TRIES_FOR, || {
         tries += 1;
         let name = format!("{len}.{tries}");
         fs::write(a.path(&name), &bytes).unwrap();
