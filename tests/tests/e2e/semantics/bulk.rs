@@ -1,14 +1,12 @@
 //! Programs that look at many files ask few questions, and see nothing old.
 
+use super::TRIES_FOR;
 use super::ahead::{held_file, is_delegated, mount};
 use baton_tests::harness::{Cluster, Delay, Mount, Narrow, Place, eventually_ok, number_from_env, sh, sum_without};
 use rustix::fs::OFlags;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
-
-/// On a busy machine a lease may run out in the middle of a look. So new mounts try again, for this long.
-const TRIES_FOR: Duration = Duration::from_secs(60);
 
 fn metric(mount: &Mount, name: &str) -> u64 {
     sum_without(&mount.metrics(), &format!("baton_mount_{name}"), &[])

@@ -1,5 +1,6 @@
 //! Cached answers cost no message, and no round trip to another region.
 
+use super::TRIES_FOR;
 use super::ahead::{self, is_delegated};
 use super::caches::{get_to_know, names};
 use baton_tests::harness::{
@@ -9,9 +10,6 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::thread;
 use std::time::{Duration, Instant};
-
-/// On a busy machine a lease may run out or a token come late, and then a mount asks. So tests try again, for this long.
-const TRIES_FOR: Duration = Duration::from_secs(60);
 
 /// The mount sends no message for cached answers, and only renews its lease from time to time.
 #[test]

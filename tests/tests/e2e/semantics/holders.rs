@@ -1,5 +1,6 @@
 //! A mount answers by itself about the files that it holds, and gets them back soon after another mount's look.
 
+use super::TRIES_FOR;
 use super::ahead::{is_delegated, mount};
 use baton_tests::harness::{Cluster, Dice, Mount, eventually, eventually_ok, go_first, random, sh};
 use std::fs::{self, File};
@@ -18,7 +19,7 @@ fn takes_few_commits(work: impl Fn(&Mount, &Mount, &str)) {
     let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
     let mut folders = (0..).map(|number| number.to_string());
     // On a busy machine a lease may run out, and then each change waits.
-    eventually_ok(Duration::from_secs(60), || {
+    eventually_ok(TRIES_FOR, || {
         let folder = folders.next().unwrap();
         sh(&a.folder(&folder), "mkdir first; rmdir first");
         if !is_delegated(&cluster, &a, &folder) {
@@ -84,7 +85,7 @@ fn a_file_and_a_folder_that_two_mounts_change_in_turn_are_not_delegated() {
     let cluster = Cluster::start();
     let maker = mount(&cluster.addresses(), "op");
     // A mount may forget the file's version between its first two writes, and then asks for the file once.
-    eventually_ok(Duration::from_secs(60), || {
+    eventually_ok(TRIES_FOR, || {
         sh(maker.dir(), "rm -rf both; mkdir both; touch both/log");
         let mounts = [(); 2].map(|()| mount(&cluster.addresses(), "fsync"));
         let open = |mount: &Mount| File::options().append(true).open(mount.path("both/log")).unwrap();

@@ -13,3 +13,8 @@ mod moves;
 mod posix_suites;
 mod programs;
 mod recovery;
+
+use std::time::Duration;
+
+/// On a busy machine a lease may run out or a token come late, and then a mount asks. So tests try again, for this long.
+const TRIES_FOR: Duration = Duration::from_secs(60);
