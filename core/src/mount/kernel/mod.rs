@@ -272,7 +272,7 @@ impl Kernel {
     /// Gives back an object that the kernel is done with.
     fn left(&mut self, object: Object, mount: &mut Context<'_>) {
         match self.leaving.remove(&object) {
-            Some(Leaving { own_will: true, .. }) => mount.copies.give_back(vec![object], mount.out),
+            Some(Leaving { own_will: true, .. }) => own::say_given_back(vec![object], mount),
             Some(_) => say_returned(vec![object], mount.out),
             None => {}
         }
@@ -322,7 +322,7 @@ impl Kernel {
     fn give_back(&mut self, mut objects: Vec<Object>, mount: &mut Context<'_>) {
         objects.retain(|object| !self.take(object, 0, mount));
         self.tell(mount);
-        mount.copies.give_back(objects, mount.out);
+        own::say_given_back(objects, mount);
     }
 
     /// Drops all copies: the lease is over, or the stream to the node is new and nothing was given out on it yet.

@@ -20,6 +20,7 @@ use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::mount::session::Sent;
 use crate::types::{Ino, Object};
+use std::collections::BTreeSet;
 
 /// Returns the objects that a command changes as a whole, as far as they are known here. The flag says whether the
 /// kernel is sure to know the object, because its request names it or a name that stands for it.
@@ -38,6 +39,15 @@ fn changes(op: &Op, copies: &Copies) -> Vec<(Ino, bool)> {
 
 fn names_of(op: &Op) -> impl Iterator<Item = Object> {
     op.names().into_iter().map(|(dir, name)| Object::Entry(dir, name.clone()))
+}
+
+/// Tells the node of copies that the mount has dropped, except for the names of a rename under way. The node has to keep
+/// these on its list, because the kernel may come to know them with the reply.
+pub(super) fn say_given_back(mut objects: Vec<Object>, mount: &mut Context<'_>) {
+    let renames = mount.commands.ops().filter(|op| op.names().len() > 1);
+    let renamed = BTreeSet::from_iter(renames.flat_map(names_of));
+    objects.retain(|object| !renamed.contains(object));
+    mount.copies.give_back(objects, mount.out);
 }
 
 impl Kernel {

@@ -72,6 +72,10 @@ pub(super) fn lookup(text: &str) -> Query {
     Lookup { dir: Ino::ROOT, name: LookupName::Name(name(text)) }.into()
 }
 
+fn rename_f_to_g() -> Op {
+    Rename { dir: Ino::ROOT, name: name("f"), new_dir: Ino::ROOT, new_name: name("g"), how: RenameHow::Replace }.into()
+}
+
 impl Script {
     /// A mount whose lease lasts for 0.49 s from now, and that has asked this question in vain before.
     pub(super) fn leased(query: &Query) -> Script {
@@ -449,9 +453,7 @@ fn a_notice_is_repeated_if_the_answer_about_its_object_was_still_on_its_way() {
 fn after_a_rename_the_new_name_is_the_kernels_for_as_long_as_the_old_one_was() {
     let mut s = Script::leased(&lookup("f"));
     s.learn(&lookup("f"), of_name("f"));
-    let op =
-        Rename { dir: Ino::ROOT, name: name("f"), new_dir: Ino::ROOT, new_name: name("g"), how: RenameHow::Replace };
-    s.call(Call::Do(op.into()));
+    s.call(Call::Do(rename_f_to_g()));
     s.out.clear();
     s.done(1);
     s.out.clear();
@@ -466,9 +468,7 @@ fn a_name_that_is_asked_back_before_the_own_renames_reply_goes_back_after_it() {
     let mut s = Script::leased(&lookup("f"));
     s.learn(&lookup("f"), of_name("f"));
     let new = Object::Entry(Ino::ROOT, name("g"));
-    let op =
-        Rename { dir: Ino::ROOT, name: name("f"), new_dir: Ino::ROOT, new_name: name("g"), how: RenameHow::Replace };
-    s.call(Call::Do(op.into()));
+    s.call(Call::Do(rename_f_to_g()));
     s.out.clear();
     s.says(ToMount::Recall(vec![new.clone()]));
     assert_eq!((s.forgets(), s.told()), (vec![], vec![]), "the kernel holds the directory and will know the name");
@@ -485,6 +485,21 @@ fn a_name_that_is_asked_back_before_the_own_renames_reply_goes_back_after_it() {
         s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts: Vec::new() });
     }
     assert_eq!(s.learn(&lookup("g"), of_file()).entry, 0, "no copy of the name came");
+}
+
+#[test]
+fn a_full_cache_does_not_give_back_the_new_name_of_a_rename_under_way() {
+    let mut s = Script::leased(&lookup("g"));
+    s.learn(&lookup("g"), of_name("g"));
+    s.wait(200_000);
+    s.learn(&lookup("f"), of_name("f"));
+    s.call(Call::Do(rename_f_to_g()));
+    s.mount.set_caching(Caching { bytes: 0, guesses: true });
+    s.out.clear();
+    s.wait(60_000);
+    let new = Object::Entry(Ino::ROOT, name("g"));
+    assert!(!s.mount.copies.cache.holds(&new));
+    assert!(!s.told().iter().any(|message| matches!(message, ToNode::GaveBack(objects) if objects.contains(&new))));
 }
 
 #[test]
