@@ -1,6 +1,6 @@
 //! Answers the questions of mounts and of other nodes, now or later.
 
-use super::questions::{Asker, Draft, Listing, Question, Wants};
+use super::questions::{Asker, Draft, Drafted, Question, Wants};
 use super::quota::Charged;
 use super::{Gate, Here, Outbox};
 use crate::meta::{Answer, Query};
@@ -11,7 +11,7 @@ use crate::session::{Reply, ToMount};
 use crate::types::{AccessChange, Cred, Errno, Ino, NodeId, Principal, SessionId};
 use crate::view::Asking;
 
-/// A listing waits for tokens for at most this long.
+/// A question waits for tokens for at most this long.
 const TOKENS_WITHIN_US: u64 = 100_000;
 /// The reply to a guess that would bring no copies, or take a delegation from its holder.
 const IN_VAIN: Reply = Reply::Failed(Errno::EAGAIN);
@@ -37,8 +37,7 @@ impl Gate {
         }
     }
 
-    /// Answers on a node that does not lead, or asks the leader. A listing waits for the tokens that it needs: programs
-    /// ask about each entry next, and the mount can answer that by itself only if it has copies.
+    /// Answers on a node that does not lead, or asks the leader.
     fn answer_or_pass_on(
         &mut self,
         (conn, id, wants): (Conn, u64, Wants),
@@ -49,14 +48,13 @@ impl Gate {
         out: &mut Outbox,
     ) {
         let Charged { cred, query, .. } = &question;
-        let waits = matches!(query, Query::ReadDir(list) if list.attrs) && here.mono() < until;
         // Only the leader refuses, because the state here may lag.
         let caller = here.state.asker(here.principal(conn), cred, query, &mut out.load).map_err(|_| None);
         let keep = wants != Wants::Answer;
         match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, query, keep), draft, here, out)) {
             Ok((reply, facts)) => out.tell(conn, ToMount::Answer { id, reply, facts }),
-            Err(Some(draft)) if waits => {
-                self.questions.listings.push(Listing { conn, id, wants, question, draft, until });
+            Err(Some(draft)) if self.waits(query, &draft, until, here) => {
+                self.questions.drafted.push(Drafted { conn, id, wants, question, draft, until });
             }
             Err(_) if wants == Wants::Copies => {
                 out.tell(conn, ToMount::Answer { id, reply: IN_VAIN, facts: Vec::new() })
@@ -70,6 +68,26 @@ impl Gate {
         }
     }
 
+    /// Whether a question waits for the tokens that its draft lacks. Programs ask about the entries of a listing next, and
+    /// about the neighbours of a lookup. The mount answers or guesses that only with copies, which the leader's answer lacks.
+    fn waits(&self, query: &Query, draft: &Draft, until: u64, here: &Here) -> bool {
+        let (tokens, has_lease) = (&self.tokens, here.mono() < self.copies_last_until(here));
+        let is_ahead = |ino| tokens.holds(ino) && !tokens.is_current(ino, here.applied());
+        let mut lacks = draft.lacks.iter().copied();
+        here.mono() < until
+            && match query {
+                Query::ReadDir(list) if list.attrs => {
+                    !has_lease || lacks.any(|ino| tokens.is_coming(ino) || is_ahead(ino))
+                }
+                // A lookup does not wait for the log or a lease, and a recall in its directory would wait for the lookup.
+                Query::Lookup(lookup) => {
+                    let is_recalled = !tokens.holds(lookup.dir) && !tokens.is_coming(lookup.dir);
+                    has_lease && !is_recalled && lacks.any(|ino| tokens.is_coming(ino))
+                }
+                _ => false,
+            }
+    }
+
     /// Sends the leader as many of this mount's questions as it may have at once.
     fn ask_leader_for(&mut self, conn: Conn, here: &Here, out: &mut Outbox) {
         let Some(leader) = here.consensus.leader() else { return };
@@ -81,18 +99,15 @@ impl Gate {
         }
     }
 
-    /// Answers the listings whose tokens have come, and asks the leader for those that have waited long enough.
-    pub(in crate::node) fn answer_listings(&mut self, here: &Here, out: &mut Outbox) {
-        if self.questions.listings.is_empty() {
+    /// Answers the questions whose tokens have come, and asks the leader for those that have waited long enough.
+    pub(in crate::node) fn answer_drafted(&mut self, here: &Here, out: &mut Outbox) {
+        if self.questions.drafted.is_empty() {
             return;
         }
-        let has_lease = here.mono() < self.copies_last_until(here);
-        let has = |ino: &Ino| self.tokens.holds(*ino) && self.tokens.is_current(*ino, here.applied());
-        let is_ready =
-            |listing: &Listing| here.mono() >= listing.until || has_lease && listing.draft.lacks.iter().all(has);
-        let (ready, waiting) = std::mem::take(&mut self.questions.listings).into_iter().partition(is_ready);
-        self.questions.listings = waiting;
-        for Listing { conn, id, wants, question, draft, until } in ready {
+        let drafted = std::mem::take(&mut self.questions.drafted).into_iter();
+        let (waiting, ready) = drafted.partition(|one| self.waits(&one.question.query, &one.draft, one.until, here));
+        self.questions.drafted = waiting;
+        for Drafted { conn, id, wants, question, draft, until } in ready {
             self.answer_or_pass_on((conn, id, wants), question, Some(draft), until, here, out);
         }
     }

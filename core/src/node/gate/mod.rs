@@ -20,8 +20,9 @@
 //! * Copies: [`copies`] knows who has them, and [`lend`] gives them out.
 //! * Tokens: [`tokens`] has those of this node, [`pass`] moves them between the nodes, and [`edges`] makes sure that no
 //!   message about them is lost.
-//! * Questions: [`questions`] has those that wait, [`quota`] bounds them, and [`answer`] answers them.
-//! * Delegations: [`holders`] has mounts return them. Only for these do questions wait. [`handover`] lists the
+//! * Questions: [`questions`] has those that wait, [`quota`] bounds them, and [`answer`] answers them. At a follower,
+//!   listings and lookups wait up to 0.1 s for tokens.
+//! * Delegations: [`holders`] has mounts return them. Questions wait for that. [`handover`] lists the
 //!   copies of a holder's [`offer`], and a [`revocation`] waits for tokens.
 //! * [`rows`] lists copies for people.
 

@@ -28,12 +28,12 @@ pub(super) struct Questions {
     passing: BTreeMap<Conn, Passing>,
     /// Questions that this node, as the leader, cannot answer at this moment or in this step.
     pub(super) waiting: VecDeque<Question>,
-    /// On other nodes: listings that this node can answer as soon as it has the tokens that it asked for.
-    pub(super) listings: Vec<Listing>,
+    /// On other nodes: questions that this node can answer as soon as it has the tokens that it asked for.
+    pub(super) drafted: Vec<Drafted>,
 }
 
-/// A mount's question that lists a directory, and its answer so far.
-pub(super) struct Listing {
+/// A mount's listing or lookup, and its answer so far.
+pub(super) struct Drafted {
     pub(super) conn: Conn,
     pub(super) id: u64,
     pub(super) wants: Wants,
@@ -140,14 +140,14 @@ impl Questions {
         self.sessions.remove(&conn);
         self.asked.retain(|_, asked| asked.conn != conn);
         self.passing.remove(&conn);
-        self.listings.retain(|listing| listing.conn != conn);
+        self.drafted.retain(|drafted| drafted.conn != conn);
     }
 
     /// Forgets the questions that were passed to the leader, because the mounts ask them again.
     pub(super) fn ask_again(&mut self) {
         self.asked.clear();
         self.passing.clear();
-        self.listings.clear();
+        self.drafted.clear();
     }
 
     /// Forgets questions that count as lost, the oldest first. Their mounts have asked again meanwhile. Returns these

@@ -150,7 +150,7 @@ impl Parts {
         if let Some(leader) = &mut self.leader {
             leader.send_late_replies(out);
         }
-        self.gate.answer_listings(here, out);
+        self.gate.answer_drafted(here, out);
         self.gate.answer_offers(here, out);
         self.gate.confirm_tokens(out);
         self.mounts.tell_whose_locks_came(out);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::limits::SWEPT_AT_ONCE;
-use crate::meta::ops::ReadDir;
+use crate::meta::ops::{Lookup, LookupName, ReadDir};
 use crate::token::{Mode, Say};
 use crate::types::{Cookie, Object};
 
@@ -292,6 +292,27 @@ fn a_listing_that_has_waited_for_tokens_shows_what_was_applied_meanwhile() {
         _ => None,
     };
     assert_eq!(cluster.told(A).into_iter().find_map(listed), Some(1));
+}
+
+#[test]
+fn a_lookup_waits_for_its_tokens_and_not_for_the_log() {
+    let brings_copies = |lags| {
+        let mut cluster = in_a_tree(3);
+        let ([node, _], leader) = (cluster.followers(), cluster.leader());
+        let session = cluster.attach_at(leader, B);
+        cluster.makes(leader, B, session, 1);
+        cluster.attach_at(node, A);
+        if lags {
+            cluster.no_appends.insert(node);
+            cluster.makes(leader, B, session, 2);
+        }
+        let name = LookupName::Name(Cluster::mkdir(session, 1).op.names()[0].1.clone());
+        let query = Lookup { dir: Ino::ROOT, name }.into();
+        cluster.says_at(node, A, ToNode::Ask { id: 1, cred: Cred::ROOT, query, keep: true });
+        let [ToMount::Answer { facts, .. }] = &cluster.told(A)[..] else { panic!("an answer at once") };
+        !facts.is_empty()
+    };
+    assert_eq!([false, true].map(brings_copies), [true, false]);
 }
 
 /// A token comes with a log index. A question that comes at the same moment is not answered from an older state.

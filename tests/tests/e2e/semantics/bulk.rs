@@ -55,6 +55,21 @@ fn find_asks_the_mount_about_few_files_and_sees_their_changes() {
     assert_eq!(find(&mount), "./1\n./1500\n");
 }
 
+/// `git status` looks at files without listing their directories.
+#[test]
+fn lookups_at_a_follower_bring_their_neighbours() {
+    let cluster = Cluster::start();
+    let writer = cluster.mount_by(&[cluster.leader()]);
+    eventually_ok(TRIES_FOR, || {
+        let dir = sh(writer.dir(), "d=$(mktemp -d XXXXXX); cd $d; seq 2000 | xargs touch; sync .; printf $d");
+        sh(cluster.mount_by(&[cluster.leader()]).dir(), &format!("ls -l {dir}"));
+        let mount = Mount::start_with(cluster.address(cluster.follower()), &["-o", "stay", "--metrics", "127.0.0.1:0"]);
+        assert_eq!(sh(&mount.path(&dir), "seq 2000 | xargs stat -c %s | uniq"), "0\n");
+        let asked = metric(&mount, "asked_total");
+        (1..500).contains(&asked).then_some(()).ok_or(format!("{asked} questions are too many"))
+    });
+}
+
 /// A frozen holder would lose its unsent changes.
 #[test]
 fn a_walk_takes_no_delegation_in_a_directory_that_it_leaves_out() {
