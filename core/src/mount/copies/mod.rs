@@ -73,6 +73,11 @@ impl Copies {
         self.cache.count_ordinary() < COPIES_OF_MOUNT_MAX
     }
 
+    /// Whether there is room for copies that only save questions.
+    fn has_room_to_save(&self) -> bool {
+        self.cache.bytes() < self.caching.bytes && self.cache.count_ordinary() < SAVING_MAX
+    }
+
     /// Whether some copies should go back, so that the next answers can bring new ones.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.is_fuller_than(7)
@@ -131,11 +136,7 @@ impl Copies {
             return false;
         }
         self.lease.will_be_used(now);
-        if for_pages {
-            self.has_room()
-        } else {
-            self.cache.bytes() < self.caching.bytes && self.cache.count_ordinary() < SAVING_MAX
-        }
+        if for_pages { self.has_room() } else { self.has_room_to_save() }
     }
 
     /// Lists as many entries at once as a node answers, if they come with copies. The program's next pages are then
@@ -236,7 +237,8 @@ impl Copies {
 
     /// Gives the mount a copy of a delegated object, under which its kernel may keep it. A name needs its record.
     pub(super) fn take_own(&mut self, object: Object, record: Option<Record>, now: u64) {
-        if self.lease.is_valid(now) && self.has_room() {
+        let is_new_name = || matches!(object, Object::Entry(..)) && !self.cache.holds(&object);
+        if self.lease.is_valid(now) && self.has_room() && (self.has_room_to_save() || !is_new_name()) {
             self.cache.keep(object, record, Held::own, self.room_of_listing(), now);
         }
     }

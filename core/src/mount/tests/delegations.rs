@@ -262,3 +262,13 @@ fn an_open_orphan_stays_delegated_during_a_pause() {
     s.wait(1_400_000);
     assert!(s.writes_ahead());
 }
+
+#[test]
+fn lookups_in_a_delegated_directory_fill_no_more_than_the_cache() {
+    let mut s = Script::knowing_the_directory(false);
+    s.mount.set_caching(Caching { bytes: 20_000, guesses: true });
+    for number in 0..1_000 {
+        s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(super::copies::name(&number.to_string())) }.into()));
+    }
+    assert!((10..100).contains(&s.mount.stats().copies), "{:?}", s.mount.stats());
+}
