@@ -44,14 +44,19 @@ impl World {
     /// Makes a root with so many files, which are named by their numbers. The usual checks would take minutes.
     pub(crate) fn with_files(count: usize) -> World {
         let mut world = World::new();
+        world.fill(Ino::ROOT, count);
+        world
+    }
+
+    /// Makes so many files in a directory, which are named by their numbers.
+    pub(crate) fn fill(&mut self, dir: Ino, count: usize) {
         for name in (0..count).map(|number| name(&number.to_string())) {
-            let file = Mknod { dir: Ino::ROOT, name, kind: Kind::File, mode: 0o644, rdev: 0 };
-            let mut txn = world.txn();
+            let file = Mknod { dir, name, kind: Kind::File, mode: 0o644, rdev: 0 };
+            let mut txn = self.txn();
             file.run(&mut txn, &Cred::ROOT).expect("a new name");
             let changes = txn.into_changes();
-            world.store.apply(changes);
+            self.store.apply(changes);
         }
-        world
     }
 
     pub(super) const NOW: Stamp = Stamp { secs: 1000, nanos: 0 };

@@ -8,7 +8,7 @@
 //!   pages meanwhile, one at a time. It gets as far ahead as the listing has come, because `find` reads 100,000 names
 //!   and then pauses to look at them.
 //! * **It walks a tree** (`ls -R`, `du`, `rsync`). When it lists a directory that another listing has just shown, the
-//!   mount lists the directories beside and below that one.
+//!   mount lists the directories beside and below that one, unless it has them.
 //!
 //! The inputs are the questions that copies could not answer, and the node's answers. The outputs are ordinary
 //! listings, which bring ordinary copies. So a wrong guess costs time, and never gives a wrong answer. A guess
@@ -18,7 +18,7 @@
 //! * at most [`UNDER_WAY_MAX`] guesses are unanswered;
 //! * one question of a program causes at most [`DIRECTORIES_AHEAD`] guesses.
 
-use super::copies::Copies;
+use super::copies::{Copies, FILE_BYTES};
 use super::session::Question;
 use super::under_way::NOBODY;
 use crate::limits::LISTING_MAX;
@@ -33,7 +33,7 @@ const DIRECTORIES_AHEAD: usize = 64;
 /// The entries that are listed ahead of each directory.
 const ENTRIES_AHEAD: u32 = 256;
 /// The most directories that are remembered for a walk.
-const SHOWN_MAX: usize = 2_048;
+const SHOWN_MAX: usize = 16_384;
 /// The number of different names of a page after which the page is listed, and the pages for which names are counted.
 const NEIGHBOURS: usize = 4;
 const PAGES_MAX: usize = 32;
@@ -44,14 +44,14 @@ const NEIGHBOURS_APART: usize = 64;
 /// The pages that are listed ahead of a program in a long directory, at first.
 const PAGES_AHEAD: usize = 3;
 /// The memory that the copies of one page take, roughly.
-const PAGE_BYTES: usize = LISTING_MAX * 512;
-/// A pattern ends after this time. So a person who types `ls` twice starts no walk.
+const PAGE_BYTES: usize = LISTING_MAX * FILE_BYTES;
+/// A pattern ends with a pause of this length. So a person who types `ls` twice starts no walk.
 const PATTERN_US: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Ahead {
     /// The directories that listings have shown. The most likely one to be listed next is the last.
-    shown: VecDeque<Shown>,
+    shown: Vec<Shown>,
     /// The time of the last listing.
     listed: u64,
     /// The directory of the last listing, and the place at which it ended.
@@ -99,12 +99,20 @@ struct Shown {
 /// A part of a directory, and the names in it that were looked up at the node.
 struct Page {
     listing: ReadDir,
-    since: u64,
+    /// The time at which the last name was counted.
+    counted: u64,
     names: Vec<Cookie>,
     is_listed: bool,
 }
 
 impl Ahead {
+    /// Notes that the copies have answered a program's question. A walk goes on while it lists what was guessed.
+    pub(super) fn hit(&mut self, query: &Query, now: u64) {
+        if matches!(query, Query::ReadDir(_)) && now <= self.listed + PATTERN_US {
+            self.listed = now;
+        }
+    }
+
     /// Notes that a program's question goes to the node.
     pub(super) fn missed(&mut self, query: &Query, now: u64) {
         let Query::ReadDir(ReadDir { ino, after: Cookie(0), .. }) = query else { return };
@@ -113,8 +121,8 @@ impl Ahead {
             self.credit = 0;
         }
         let at = self.shown.iter().rposition(|shown| shown.dir == *ino);
-        if let Some(Shown { parent, .. }) = at.and_then(|at| self.shown.remove(at)) {
-            self.shown.make_contiguous().sort_by_key(|shown| shown.parent == parent);
+        if let Some(Shown { parent, .. }) = at.map(|at| self.shown.remove(at)) {
+            self.shown.sort_by_key(|shown| shown.parent == parent);
             self.credit = DIRECTORIES_AHEAD;
         }
     }
@@ -137,47 +145,58 @@ impl Ahead {
                 self.ended = entries.last().map(|last| (list.ino, last.cookie));
                 let is_long = call != NOBODY && list.attrs && self.streak > 0 && facts.iter().any(Fact::is_page);
                 let begun = is_long.then(|| Run { listing: list.clone(), more: self.pages_ahead(), is_upwards: false });
-                self.due = run.or(begun).and_then(|run| run.next(entries, *end));
-                let below = entries.iter().rev().filter(|entry| entry.kind == Kind::Directory);
-                self.shown.extend(below.map(|entry| Shown { parent: list.ino, dir: entry.ino }));
-                self.shown.drain(..self.shown.len().saturating_sub(SHOWN_MAX));
+                self.due = run.or(begun).and_then(|run| run.next(entries, *end)).or(self.due.take());
+                self.show(list, entries);
                 self.listed = now;
             }
             _ => {}
         }
     }
 
+    /// Notes the directories of a page. A walk comes to them after those of the pages before.
+    fn show(&mut self, page: &ReadDir, entries: &[DirEntry]) {
+        let is_sibling = |shown: &Shown| shown.parent == page.ino;
+        let siblings = if page.after == Cookie(0) { None } else { self.shown.iter().position(is_sibling) };
+        let at = siblings.unwrap_or(self.shown.len());
+        let below = entries.iter().rev().filter(|entry| entry.kind == Kind::Directory);
+        self.shown.splice(at..at, below.map(|entry| Shown { parent: page.ino, dir: entry.ino }));
+        self.shown.drain(..self.shown.len().saturating_sub(SHOWN_MAX));
+    }
+
     fn looked_up(&mut self, dir: Ino, name: Cookie, copies: &Copies, now: u64) {
         // Listings go from high cookies to low ones.
         let after = Cookie((name.0 + 1).next_multiple_of(LISTING_MAX as u64));
         let listing = ReadDir { ino: dir, after, max: LISTING_MAX as u32, attrs: true };
-        self.pages.retain(|page| now <= page.since + PATTERN_US);
+        self.pages.retain(|page| now <= page.counted + PATTERN_US);
         match self.pages.iter_mut().find(|page| page.listing == listing) {
             Some(page) if page.is_listed || page.names.contains(&name) => {}
             Some(page) => {
                 page.names.push(name);
+                page.counted = now;
                 let is_upwards = page.names.is_sorted();
                 let more = if is_upwards || page.names.iter().rev().is_sorted() { PAGES_AHEAD } else { 0 };
                 let are_apart = page.names.iter().any(|other| other.0.abs_diff(name.0) > CLOSE);
                 page.is_listed =
                     page.names.len() >= if copies.is_crowded() && are_apart { NEIGHBOURS_APART } else { NEIGHBOURS };
-                self.due = page.is_listed.then_some(Run { listing, more, is_upwards });
+                if page.is_listed {
+                    self.due = Some(Run { listing, more, is_upwards });
+                }
             }
             None => {
-                self.pages.push_front(Page { listing, since: now, names: vec![name], is_listed: false });
+                self.pages.push_front(Page { listing, counted: now, names: vec![name], is_listed: false });
                 self.pages.truncate(PAGES_MAX);
             }
         }
     }
 
-    /// Returns the next question to ask ahead. `is_kept` says whether the cache has room for its answer.
-    pub(super) fn next(&mut self, is_kept: impl FnOnce(&Query) -> bool) -> Option<Query> {
+    /// Returns the next question to ask ahead, if the cache has room for its answer.
+    pub(super) fn next(&mut self, copies: &mut Copies, now: u64) -> Option<Query> {
         if self.under_way >= UNDER_WAY_MAX {
             return None;
         }
         let run = self.due.take();
-        let listing = run.as_ref().map(|run| run.listing.clone()).or_else(|| self.next_directory());
-        let query = listing.map(Query::ReadDir).filter(is_kept)?;
+        let listing = run.as_ref().map(|run| run.listing.clone()).or_else(|| self.next_directory(copies));
+        let query = listing.map(Query::ReadDir).filter(|query| copies.want(query, false, now))?;
         self.under_way += 1;
         self.running = run.or(self.running.take());
         Some(query)
@@ -195,10 +214,12 @@ impl Ahead {
         self.streak.min(self.room / PAGE_BYTES).max(PAGES_AHEAD)
     }
 
-    fn next_directory(&mut self) -> Option<ReadDir> {
+    fn next_directory(&mut self, copies: &Copies) -> Option<ReadDir> {
         let credit = self.credit.checked_sub(1)?;
-        let ino = self.shown.pop_back()?.dir;
+        let first_page = |shown: Shown| ReadDir { ino: shown.dir, after: Cookie(0), max: ENTRIES_AHEAD, attrs: true };
+        let missing =
+            std::iter::from_fn(|| self.shown.pop()).map(first_page).find(|page| !copies.have_beginning(page))?;
         self.credit = credit;
-        Some(ReadDir { ino, after: Cookie(0), max: ENTRIES_AHEAD, attrs: true })
+        Some(missing)
     }
 }

@@ -47,6 +47,8 @@ const GIVE_BACK_MAX: usize = 4_096;
 const SWEPT_MAX: usize = 2 * GIVE_BACK_MAX;
 /// The most ordinary copies that only save questions. The others are kept for those that protect pages.
 const SAVING_MAX: usize = COPIES_OF_MOUNT_MAX / 4 * 3;
+/// The memory that the copies of a listed file take, roughly.
+pub(super) const FILE_BYTES: usize = 512;
 /// The kernel may keep an answer for this much longer than it was told, because it counts in ticks and rounds up.
 const KERNEL_ROUNDS_US: u64 = 20_000;
 
@@ -76,6 +78,11 @@ impl Copies {
     /// Whether there is room for copies that only save questions.
     fn has_room_to_save(&self) -> bool {
         self.cache.bytes() < self.caching.bytes && self.cache.count_ordinary() < SAVING_MAX
+    }
+
+    /// Returns the number of listed files that still fit.
+    pub(super) fn room_in_files(&self) -> usize {
+        self.caching.bytes.saturating_sub(self.cache.bytes()) / FILE_BYTES
     }
 
     /// Whether some copies should go back, so that the next answers can bring new ones.
@@ -147,6 +154,12 @@ impl Copies {
             Query::ReadDir(list) if self.lists_whole => ReadDir { max: LISTING_MAX as u32, attrs: true, ..list }.into(),
             query => query,
         }
+    }
+
+    /// Whether the copies have the beginning of a listing. That does not count as a use.
+    pub(super) fn have_beginning(&self, listing: &ReadDir) -> bool {
+        let first = ReadDir { max: 1, ..listing.clone() }.into();
+        answer::answer(&self.cache, &Records::default(), &Cred::ROOT, &first).is_some()
     }
 
     /// Notes whether a listing brought copies of its page and its entries.

@@ -119,6 +119,14 @@ impl Reader {
         }
     }
 
+    /// Returns for how long the kernel may keep the entries of a root that has not changed for this long.
+    fn kept_ms(&mut self, unchanged_ms: i128) -> u64 {
+        let Some(Value::Inode(root)) = self.store.0.get_mut(&Key::Inode(Ino::ROOT)) else { panic!() };
+        root.ctime = Stamp::from_nanos(TODAY.as_nanos() - unchanged_ms * 1_000_000);
+        self.read_root(1);
+        self.kept / 1_000
+    }
+
     fn walk(&mut self, dir: Ino) -> usize {
         1 + self.list(dir).into_iter().map(|below| self.walk(below)).sum::<usize>()
     }
@@ -159,6 +167,56 @@ fn a_walk_that_stops_has_little_asked_in_vain() {
 }
 
 #[test]
+fn a_slow_walk_waits_for_as_few_directories_as_a_fast_one() {
+    let asked = |pause| {
+        let mut reader = Reader::new(&[150]);
+        for dir in reader.list(Ino::ROOT) {
+            reader.list(dir);
+            reader.script.wait(pause);
+            reader.round_trip();
+        }
+        reader.script.mount.stats().asked
+    };
+    assert_eq!(asked(50_000), asked(0));
+}
+
+#[test]
+fn a_second_walk_fetches_only_the_directory_that_has_changed() {
+    let mut reader = Reader::new(&[30]);
+    reader.walk(Ino::ROOT);
+    let (changed, before) = (reader.list(Ino::ROOT)[10], reader.questions);
+    reader.script.says(ToMount::Recall(vec![Object::Whole(changed)]));
+    reader.script.wait(200_000);
+    reader.walk(Ino::ROOT);
+    assert_eq!(reader.questions - before, 3, "the root, and the directory for a guess and for the program");
+}
+
+#[test]
+fn a_second_walk_guesses_the_directories_whose_entries_have_changed() {
+    let mut reader = Reader::new(&[30, 1]);
+    let mut list_all = |changed: Vec<Ino>| {
+        let before = reader.script.mount.stats().asked;
+        reader.script.says(ToMount::Recall(changed.into_iter().chain([Ino(2)]).map(Object::Whole).collect()));
+        reader.script.wait(200_000);
+        let below = Vec::from_iter(reader.list(Ino::ROOT).into_iter().flat_map(|dir| reader.list(dir)));
+        (below, reader.script.mount.stats().asked - before)
+    };
+    let (below, _) = list_all(Vec::new());
+    assert!(list_all(below).1 < 5);
+}
+
+#[test]
+fn slow_lookups_bring_their_page_too() {
+    let mut reader = Reader::with_files(1_000);
+    for number in 0..20 {
+        reader.look_up(number);
+        reader.round_trip();
+        reader.script.wait(400_000);
+    }
+    assert_eq!(reader.script.mount.stats().asked, 4);
+}
+
+#[test]
 fn names_that_are_looked_up_in_a_row_come_by_the_page() {
     let mut reader = Reader::new(&[3_000]);
     (0..1_500).chain((1_500..3_000).rev()).for_each(|number| reader.look_up(number));
@@ -179,6 +237,25 @@ fn a_directory_larger_than_the_cache_comes_by_the_page_and_names_in_use_stay() {
         }
     }
     assert!(reader.round_trips <= 20 * 6, "{}", reader.round_trips);
+}
+
+/// About 27,000 of the 45,000 files fit. The root's directories come in two pages.
+#[test]
+fn a_walk_through_a_tree_larger_than_the_cache_has_few_files_listed_twice() {
+    let mut world = World::new();
+    let dirs = Vec::from_iter((0..300).map(|number| world.dir_of(&Cred::ROOT, Ino::ROOT, &number.to_string(), 0o755)));
+    dirs.iter().for_each(|dir| world.fill(*dir, 150));
+    let mut reader = Reader { store: world.store, ..Reader::new(&[]) };
+    reader.script.mount.set_caching(Caching { bytes: 16 << 20, guesses: true });
+    reader.read_root(300);
+    for (number, dir) in dirs.into_iter().enumerate().rev() {
+        // A program takes this long to look at the files of a directory.
+        reader.script.wait(1_500);
+        reader.look_up(number);
+        assert_eq!(reader.list(dir).len(), 150);
+    }
+    let (listed, asked) = (reader.listed, reader.script.mount.stats().asked);
+    assert!(listed < 45_000 * 5 / 4 && asked < 60, "{listed} entries, {asked} questions");
 }
 
 #[test]
@@ -252,13 +329,17 @@ fn each_entry_of_a_changing_directory_is_listed_once() {
 
 #[test]
 fn the_kernel_keeps_the_entries_of_long_and_of_quiet_directories_for_longer() {
-    let kept = |files, unchanged_ms: i128| {
-        let mut reader = Reader::with_files(files);
-        let Some(Value::Inode(root)) = reader.store.0.get_mut(&Key::Inode(Ino::ROOT)) else { panic!() };
-        root.ctime = Stamp::from_nanos(TODAY.as_nanos() - unchanged_ms * 1_000_000);
-        reader.read_root(1);
-        reader.kept / 1_000
-    };
+    let kept = |files, unchanged_ms| Reader::with_files(files).kept_ms(unchanged_ms);
     assert_eq!([0, 600, 60_000, -60_000].map(|unchanged_ms| kept(10, unchanged_ms)), [100, 300, 700, 100]);
     assert_eq!(kept(20_000, 0), 200);
+}
+
+#[test]
+fn the_kernel_keeps_quiet_directories_only_as_long_as_the_room_in_the_cache_lasts() {
+    let kept = |bytes| {
+        let mut reader = Reader::with_files(10);
+        reader.script.mount.set_caching(Caching { bytes, guesses: true });
+        reader.kept_ms(60_000)
+    };
+    assert_eq!([64 << 20, 16 << 20, 1 << 20].map(kept), [700, 327, 100]);
 }
