@@ -8,7 +8,7 @@ use baton_core::meta::ops::{Write, WriteAt, WriteData};
 use baton_core::mount::Call;
 use baton_core::types::Ino;
 use baton_tests::harness::flood::paced_rounds_during;
-use baton_tests::harness::{Admin, Api, Cluster, Mount, eventually, number_from_env, sh_within};
+use baton_tests::harness::{Admin, Api, Cluster, Mount, eventually, folder, number_from_env, sh_within};
 use bytes::Bytes;
 use rustix::fs::{FallocateFlags, SeekFrom, XattrFlags, copy_file_range, fallocate, seek};
 use std::fs::{File, OpenOptions};
@@ -52,15 +52,20 @@ impl Beside {
     }
 
     /// Does something, and sees how long the other program waited meanwhile. If that was too long, it is done once
-    /// more, to something that is made anew: the machine may have been busy with other work.
+    /// more, to something that is made anew: the machine may have been busy with other work. The same program runs on
+    /// the nodes' disk too, which shows whether that has stalled.
     fn during<T>(&mut self, what: &str, make: impl Fn(&Beside) -> T, act: impl Fn(&Beside, T)) {
-        let mut longest = Duration::MAX;
+        let (mut longest, local) = (Duration::MAX, folder("control"));
         for _ in 0..3 {
             let made = make(self);
             let began = Instant::now();
-            let (rounds, ()) = paced_rounds_during(&self.little, EVERY, || act(self, made));
-            longest = longest.min(rounds.longest());
-            println!("{what}: {:.1?}; the other program waited {:.1?} at most", began.elapsed(), rounds.longest());
+            let beside_it = || paced_rounds_during(&self.little, EVERY, || act(self, made));
+            let (control, (rounds, ())) = paced_rounds_during(&local, EVERY, beside_it);
+            let (took, waited, control) = (began.elapsed(), rounds.longest(), control.longest());
+            longest = longest.min(waited);
+            println!(
+                "{what}: {took:.1?}; the other program waited {waited:.1?} at most, and {control:.1?} on the disk"
+            );
             if longest < LIMIT {
                 break;
             }
