@@ -239,7 +239,7 @@ fn a_directory_larger_than_the_cache_comes_by_the_page_and_names_in_use_stay() {
     assert!(reader.round_trips <= 20 * 6, "{}", reader.round_trips);
 }
 
-/// About 27,000 of the 45,000 files fit. The root's directories come in two pages.
+/// The root has so many directories that they come in two pages.
 #[test]
 fn a_walk_through_a_tree_larger_than_the_cache_has_few_files_listed_twice() {
     let mut world = World::new();
