@@ -60,8 +60,10 @@ fn find_asks_the_mount_about_few_files_and_sees_their_changes() {
 fn lookups_at_a_follower_bring_their_neighbours() {
     let cluster = Cluster::start();
     let writer = cluster.mount_by(&[cluster.leader()]);
+    let mut folders = (0..).map(|number| number.to_string());
     eventually_ok(TRIES_FOR, || {
-        let dir = sh(writer.dir(), "d=$(mktemp -d XXXXXX); cd $d; seq 2000 | xargs touch; sync .; printf $d");
+        let dir = folders.next().unwrap();
+        sh(&writer.folder(&dir), "seq 2000 | xargs touch; sync .");
         sh(cluster.mount_by(&[cluster.leader()]).dir(), &format!("ls -l {dir}"));
         let mount = Mount::start_with(cluster.address(cluster.follower()), &["-o", "stay", "--metrics", "127.0.0.1:0"]);
         assert_eq!(sh(&mount.path(&dir), "seq 2000 | xargs stat -c %s | uniq"), "0\n");
