@@ -69,6 +69,7 @@ impl RaftLog {
         let engine = catch_unwind(AssertUnwindSafe(|| Engine::open(config)))
             .map_err(|_| StorageError::damaged(WHAT, dir, CONTRADICTION))?
             .map_err(|error| open_error(WHAT, dir, error))?;
+        sync_spare(dir).map_err(StorageError::io("sync the Raft log in", dir))?;
         let witness = Witness::open(dir).map_err(StorageError::io(WHAT, dir))?;
         let witnessed = witness.synced();
         let recovered = recover_apart(&engine, dir, witnessed)?;
@@ -181,6 +182,18 @@ fn sync_all(dir: &Path) -> std::io::Result<()> {
     }
     // A file that was about to be recycled may have a new name.
     sync_folder(dir)
+}
+
+/// Syncs the file that the engine has filled with zeros for later. Otherwise the first commit in that file would wait
+/// until all of it is on the disk.
+fn sync_spare(dir: &Path) -> std::io::Result<()> {
+    for file in std::fs::read_dir(dir)? {
+        let path = file?.path();
+        if path.extension().is_some_and(|kind| kind == "reserved") {
+            File::open(&path)?.sync_data()?;
+        }
+    }
+    Ok(())
 }
 
 /// Ends a file at its first unreadable byte. ext4 refuses to read new blocks whose sync has failed. The engine reads

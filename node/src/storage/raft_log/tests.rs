@@ -418,3 +418,17 @@ fn a_header_with_a_huge_alignment_is_damage() {
     std::fs::write(path, bytes).unwrap();
     assert!(open().is_err_and(|error| error.is_damage()));
 }
+
+/// The kernel counts the bytes that a thread has deleted before they reached the disk.
+#[test]
+fn the_spare_file_is_on_the_disk_before_the_first_commit() {
+    let cancelled = || {
+        let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counts.lines().find_map(|line| line.strip_prefix("cancelled_write_bytes: ")).unwrap().to_owned()
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let _log = open(dir.path());
+    let before = cancelled();
+    File::options().write(true).truncate(true).open(dir.path().join("0000000000000001.raftlog.reserved")).unwrap();
+    assert_eq!(cancelled(), before);
+}
