@@ -4,7 +4,7 @@
 //! the mount must not believe in it.
 
 use crate::types::Object;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque, btree_map};
 
 #[derive(Default)]
 pub(super) struct Messages {
@@ -14,6 +14,8 @@ pub(super) struct Messages {
     heard: u64,
     /// Objects that were given back, each with the number of that message, until the node has heard it.
     gave_back: BTreeMap<Object, u64>,
+    /// The same by their messages, the oldest first.
+    unheard: VecDeque<(u64, Vec<Object>)>,
     /// The number of the last message that said that there are no copies.
     emptied: u64,
 }
@@ -29,7 +31,16 @@ impl Messages {
     /// copies ever since.
     pub(super) fn is_answered(&mut self, said: u64) -> bool {
         self.heard = self.heard.max(said);
-        self.gave_back.retain(|_, at| *at > self.heard);
+        let count = self.unheard.partition_point(|(at, _)| *at <= self.heard);
+        for (heard, objects) in self.unheard.drain(..count) {
+            for object in objects {
+                if let btree_map::Entry::Occupied(last) = self.gave_back.entry(object)
+                    && *last.get() == heard
+                {
+                    last.remove();
+                }
+            }
+        }
         said > self.emptied
     }
 
@@ -37,6 +48,7 @@ impl Messages {
     pub(super) fn gives_back(&mut self, objects: &[Object]) {
         let said = self.says();
         self.gave_back.extend(objects.iter().map(|object| (object.clone(), said)));
+        self.unheard.push_back((said, objects.to_vec()));
     }
 
     /// Whether the node may not know yet that this object was given back.
@@ -47,6 +59,26 @@ impl Messages {
     /// Counts a message that says that there are no copies.
     pub(super) fn say_empty(&mut self) {
         self.gave_back.clear();
+        self.unheard.clear();
         self.emptied = self.says();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::Ino;
+
+    #[test]
+    fn an_object_that_went_back_twice_is_refused_until_both_messages_are_heard() {
+        let (mut messages, objects) = (Messages::default(), [2, 3].map(|ino| Object::Whole(Ino(ino))));
+        messages.gives_back(&objects);
+        let between = messages.says();
+        messages.gives_back(&objects[1..]);
+        let after = messages.says();
+        for (answered, refused) in [(0, [true, true]), (between, [false, true]), (after, [false, false])] {
+            messages.is_answered(answered);
+            assert_eq!(objects.each_ref().map(|object| messages.are_giving_back(object)), refused);
+        }
     }
 }
