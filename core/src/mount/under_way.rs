@@ -120,6 +120,10 @@ impl Calls {
         self.running.range(..=up_to).any(|(_, running)| reads(&running.call))
     }
 
+    pub(super) fn files_being_read(&self) -> impl Iterator<Item = Ino> {
+        self.running.values().filter_map(|running| running.call.reads_pages()).map(|(ino, _)| ino)
+    }
+
     /// Whether the kernel is writing a mapped page of a file back.
     pub(super) fn is_writing_back(&self, ino: Ino) -> bool {
         self.running.values().any(|running| running.call.writes_mapped() == Some(ino))

@@ -311,9 +311,10 @@ impl Kernel {
         self.listings.sweep(mount.now);
         self.pages.tick_mapped(mount.now);
         self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
-        let open = mount.programs.handles.showing_pages();
-        let in_use =
-            |object: &Object| matches!(object, Object::Whole(ino) if open.contains(ino) && self.pages.has(*ino));
+        let mut files = mount.programs.handles.showing_pages();
+        files.retain(|ino| self.pages.has(*ino));
+        files.extend(mount.programs.calls.files_being_read());
+        let in_use = |object: &Object| matches!(object, Object::Whole(ino) if files.contains(ino));
         let unused = mount.copies.unused(in_use, mount.now);
         self.give_back(unused, mount);
     }

@@ -389,3 +389,21 @@ fn the_recall_of_a_copy_that_the_mount_does_not_have_protects_no_pages() {
     assert!(!s.returned(), "the kernel has the page yet");
     assert!(!s.mount.protects_pages(Ino(5)));
 }
+
+#[test]
+fn a_full_cache_keeps_the_copy_of_a_file_whose_first_page_is_being_read() {
+    let copies_left = |reads| {
+        let mut s = Script::leased(&stat());
+        s.learn(&stat(), of_file());
+        if reads {
+            s.begins_to_read(0);
+        }
+        s.mount.set_caching(Caching { bytes: 1, guesses: true });
+        for _ in 0..4 {
+            s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: false });
+            s.wait(300_000);
+        }
+        s.mount.stats().copies
+    };
+    assert_eq!([false, true].map(copies_left), [0, 1]);
+}
