@@ -30,8 +30,8 @@ use std::collections::VecDeque;
 
 const UNDER_WAY_MAX: usize = 32;
 const DIRECTORIES_AHEAD: usize = 64;
-/// The entries that are listed ahead of each directory.
-const ENTRIES_AHEAD: u32 = 256;
+/// A directory that is listed ahead counts once for each so many entries of its first page.
+const ENTRIES_AHEAD: usize = 256;
 /// The most directories that are remembered for a walk.
 const SHOWN_MAX: usize = 16_384;
 /// The number of different names of a page after which the page is listed, and the pages for which names are counted.
@@ -67,7 +67,8 @@ pub(super) struct Ahead {
     due: Option<Run>,
     /// The page that is being listed.
     running: Option<Run>,
-    under_way: usize,
+    /// The guesses that have no answer yet: their directories, and the places from which they list.
+    under_way: Vec<(Ino, Cookie)>,
 }
 
 /// A page, and the number of those that are to follow it.
@@ -94,6 +95,17 @@ impl Run {
 struct Shown {
     parent: Ino,
     dir: Ino,
+    cookie: Cookie,
+    /// The number of entries in its first page, rounded up to a multiple of [`ENTRIES_AHEAD`].
+    entries: usize,
+}
+
+impl Shown {
+    fn new(parent: Ino, entry: &DirEntry) -> Shown {
+        let size = entry.attr.as_ref().map_or(0, |attr| attr.size as usize);
+        let entries = (size + 1).next_multiple_of(ENTRIES_AHEAD).min(LISTING_MAX);
+        Shown { parent, dir: entry.ino, cookie: entry.cookie, entries }
+    }
 }
 
 /// A part of a directory, and the names in it that were looked up at the node.
@@ -107,30 +119,47 @@ struct Page {
 
 impl Ahead {
     /// Notes that the copies have answered a program's question. A walk goes on while it lists what was guessed.
-    pub(super) fn hit(&mut self, query: &Query, now: u64) {
-        if matches!(query, Query::ReadDir(_)) && now <= self.listed + PATTERN_US {
-            self.listed = now;
+    pub(super) fn hit(&mut self, query: &Query, reply: &Reply, copies: &Copies, now: u64) {
+        let (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, .. })) = (query, reply) else { return };
+        self.end_pattern_after_pause(now);
+        self.listed = now;
+        // A crowded cache may have a directory, and lack those below it.
+        if copies.is_crowded() {
+            if list.after == Cookie(0) {
+                self.take_shown(list.ino);
+            }
+            self.show(list, entries);
+        }
+    }
+
+    fn end_pattern_after_pause(&mut self, now: u64) {
+        if now > self.listed + PATTERN_US {
+            self.shown.clear();
+            self.credit = 0;
         }
     }
 
     /// Notes that a program's question goes to the node.
     pub(super) fn missed(&mut self, query: &Query, now: u64) {
         let Query::ReadDir(ReadDir { ino, after: Cookie(0), .. }) = query else { return };
-        if now > self.listed + PATTERN_US {
-            self.shown.clear();
-            self.credit = 0;
-        }
-        let at = self.shown.iter().rposition(|shown| shown.dir == *ino);
-        if let Some(Shown { parent, .. }) = at.map(|at| self.shown.remove(at)) {
+        self.end_pattern_after_pause(now);
+        if let Some(Shown { parent, .. }) = self.take_shown(*ino) {
             self.shown.sort_by_key(|shown| shown.parent == parent);
             self.credit = DIRECTORIES_AHEAD;
         }
     }
 
+    fn take_shown(&mut self, dir: Ino) -> Option<Shown> {
+        let at = self.shown.iter().rposition(|shown| shown.dir == dir)?;
+        Some(self.shown.remove(at))
+    }
+
     /// Notes an answer of the node. An answer without copies starts no guesses, because these would bring none either.
     pub(super) fn answered(&mut self, asked: &Question, reply: &Reply, facts: &[Fact], copies: &Copies, now: u64) {
         let (call, query) = (asked.call, &asked.query);
-        self.under_way -= usize::from(call == NOBODY);
+        if let (NOBODY, Query::ReadDir(list)) = (call, query) {
+            self.under_way.extract_if(.., |place| *place == (list.ino, list.after)).next();
+        }
         let name = facts.iter().find_map(|fact| match &fact.record {
             Record::Value(_, Some(Value::Entry(entry))) | Record::File(entry, _) => Some(entry.cookie),
             _ => None,
@@ -153,13 +182,20 @@ impl Ahead {
         }
     }
 
-    /// Notes the directories of a page. A walk comes to them after those of the pages before.
+    /// Notes the directories of a page. A walk comes to them after those of the pages before. A full cache may have a
+    /// page listed again in the middle of a walk, which must not bring back the directories that the walk has passed.
     fn show(&mut self, page: &ReadDir, entries: &[DirEntry]) {
         let is_sibling = |shown: &Shown| shown.parent == page.ino;
-        let siblings = if page.after == Cookie(0) { None } else { self.shown.iter().position(is_sibling) };
-        let at = siblings.unwrap_or(self.shown.len());
-        let below = entries.iter().rev().filter(|entry| entry.kind == Kind::Directory);
-        self.shown.splice(at..at, below.map(|entry| Shown { parent: page.ino, dir: entry.ino }));
+        let mut below = Vec::from_iter(entries.iter().rev().filter(|entry| entry.kind == Kind::Directory));
+        if below.is_empty() {
+            return;
+        }
+        if page.after == Cookie(0) {
+            self.shown.retain(|shown| !is_sibling(shown));
+        }
+        let at = self.shown.iter().position(is_sibling).unwrap_or(self.shown.len());
+        below.retain(|entry| self.shown.get(at).is_none_or(|last| entry.cookie < last.cookie));
+        self.shown.splice(at..at, below.into_iter().map(|entry| Shown::new(page.ino, entry)));
         self.shown.drain(..self.shown.len().saturating_sub(SHOWN_MAX));
     }
 
@@ -191,23 +227,26 @@ impl Ahead {
 
     /// Returns the next question to ask ahead, if the cache has room for its answer.
     pub(super) fn next(&mut self, copies: &mut Copies, now: u64) -> Option<Query> {
-        if self.under_way >= UNDER_WAY_MAX {
+        if self.under_way.len() >= UNDER_WAY_MAX {
             return None;
         }
         let run = self.due.take();
-        let listing = run.as_ref().map(|run| run.listing.clone()).or_else(|| self.next_directory(copies));
-        let query = listing.map(Query::ReadDir).filter(|query| copies.want(query, false, now))?;
-        self.under_way += 1;
+        let listing = run.as_ref().map(|run| run.listing.clone()).or_else(|| self.next_directory(copies))?;
+        let place = (listing.ino, listing.after);
+        let query = Some(listing.into()).filter(|query| copies.want(query, false, now))?;
+        self.under_way.push(place);
         self.running = run.or(self.running.take());
         Some(query)
     }
 
-    /// Whether a program asks for the page that is being listed. The mount then stays ahead of that program.
+    /// Whether a program asks for a page that is being listed. In a long directory, the mount then stays ahead of it.
     pub(super) fn waits_for_page(&mut self, query: &Query) -> bool {
         let Query::ReadDir(list) = query else { return false };
-        let more = self.pages_ahead();
-        let run = self.running.as_mut().filter(|run| (run.listing.ino, run.listing.after) == (list.ino, list.after));
-        run.map(|run| run.more = more).is_some()
+        let (place, more) = ((list.ino, list.after), self.pages_ahead());
+        if let Some(run) = self.running.as_mut().filter(|run| (run.listing.ino, run.listing.after) == place) {
+            run.more = more;
+        }
+        self.under_way.contains(&place)
     }
 
     fn pages_ahead(&self) -> usize {
@@ -215,11 +254,15 @@ impl Ahead {
     }
 
     fn next_directory(&mut self, copies: &Copies) -> Option<ReadDir> {
-        let credit = self.credit.checked_sub(1)?;
-        let first_page = |shown: Shown| ReadDir { ino: shown.dir, after: Cookie(0), max: ENTRIES_AHEAD, attrs: true };
-        let missing =
-            std::iter::from_fn(|| self.shown.pop()).map(first_page).find(|page| !copies.have_beginning(page))?;
-        self.credit = credit;
+        if self.credit == 0 {
+            return None;
+        }
+        let first_page =
+            |shown: Shown| ReadDir { ino: shown.dir, after: Cookie(0), max: shown.entries as u32, attrs: true };
+        let is_missing =
+            |page: &ReadDir| !self.under_way.contains(&(page.ino, page.after)) && !copies.have_beginning(page);
+        let missing = std::iter::from_fn(|| self.shown.pop()).map(first_page).find(is_missing)?;
+        self.credit = self.credit.saturating_sub(missing.max as usize / ENTRIES_AHEAD);
         Some(missing)
     }
 }

@@ -37,7 +37,7 @@ impl MountMachine {
         } else if let Some(reply) = self.copies.answer(&self.delegations.records, &cred, &query, now) {
             self.cover_answer(&query, &reply);
             self.cover_listing(&query, &reply);
-            self.ahead.hit(&query, now);
+            self.ahead.hit(&query, &reply, &self.copies, now);
             // A rename hands a name's time on. If lookups renewed it, a chain of renames could put the return off for ever.
             let is_leaving = matches!(&query, Query::Lookup(lookup) if self.delegations.is_leaving(lookup.dir));
             return self.go_on(id, |running| running.answered(reply, !is_leaving, now));

@@ -188,7 +188,7 @@ fn a_second_walk_fetches_only_the_directory_that_has_changed() {
     reader.script.says(ToMount::Recall(vec![Object::Whole(changed)]));
     reader.script.wait(200_000);
     reader.walk(Ino::ROOT);
-    assert_eq!(reader.questions - before, 3, "the root, and the directory for a guess and for the program");
+    assert_eq!(reader.questions - before, 2, "the root and the directory");
 }
 
 #[test]
