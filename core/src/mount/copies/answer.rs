@@ -76,6 +76,7 @@ mod tests {
     use super::*;
     use crate::meta::Recording;
     use crate::meta::testing::World;
+    use crate::mount::copies::held::Times;
     use crate::types::{Cookie, Ino};
 
     fn page(after: Cookie, max: u32) -> Query {
@@ -87,7 +88,7 @@ mod tests {
         let recording = Recording::new(&world.store);
         query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap();
         let mut cache = Cache::default();
-        recording.facts(query).into_iter().for_each(|fact| cache.take(fact, |_| true, usize::MAX, 0));
+        recording.facts(query).into_iter().for_each(|fact| cache.take(fact, |_| true, usize::MAX, Times::default()));
         cache
     }
 

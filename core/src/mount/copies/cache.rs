@@ -6,7 +6,8 @@ use super::listed::Listed;
 use super::page::Rest;
 use crate::limits::FORGOTTEN_AT_ONCE;
 use crate::meta::{Entry, Fact, Inode, Key, Record, Value};
-use crate::types::{Ino, Object};
+use crate::types::{Cookie, Ino, Object};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Range;
 
@@ -112,40 +113,16 @@ impl Cache {
         dir.into_iter().flat_map(Held::pages).filter_map(move |page| page.rest(from))
     }
 
-    /// Returns the objects of the least recently used copies that the kernel knows nothing of, and that were not
-    /// used for `patience`. A listed file counts as one of the `most`. Also returns the time of the oldest use that was
-    /// looked at.
-    pub(super) fn least_used(
-        &self,
-        most: usize,
-        patience: u64,
-        is_in_use: impl Fn(&Object) -> bool,
-        now: u64,
-    ) -> (Vec<Object>, u64) {
-        enum Unused<'c> {
-            Copy(&'c Object),
-            File(Ino),
-        }
-        let held = self.held.iter().filter(|(object, held)| held.times.are_over(now) && !is_in_use(object));
-        let held = held.map(|(object, held)| (held.times.used, Unused::Copy(object)));
-        let files = self.listed.unknown_to_kernel(now).filter(|(_, ino)| !is_in_use(&Object::Whole(*ino)));
-        let files = files.map(|(used, ino)| (used, Unused::File(ino)));
-        let (mut unused, mut oldest) = (Vec::new(), now);
-        for (used, copy) in held.chain(files) {
-            oldest = oldest.min(used);
-            unused.extend((used + patience <= now).then_some((used, copy)));
-        }
-        if unused.len() > most {
-            unused.select_nth_unstable_by_key(most, |(used, _)| *used);
-        }
-        let mut objects = Vec::new();
-        for (_, unused) in unused.into_iter().take(most) {
-            match unused {
-                Unused::Copy(object) => objects.push(object.clone()),
-                Unused::File(ino) => objects.extend(self.listed.objects(ino)),
-            }
-        }
-        (objects, oldest)
+    /// Returns the copies that the kernel knows nothing of. The whole of a listed file stands for all three.
+    pub(super) fn unknown_to_kernel(&self, now: u64) -> impl Iterator<Item = (Object, &Times)> {
+        let held = self.held.iter().filter(move |(_, held)| held.times.are_over(now));
+        let files = self.listed.unknown_to_kernel(now).map(|(ino, times)| (Object::Whole(ino), times));
+        held.map(|(object, held)| (object.clone(), &held.times)).chain(files)
+    }
+
+    /// Returns the last use of an ordinary copy, or of any copy of a listed file.
+    pub(super) fn last_use(&self, object: &Object) -> Option<u64> {
+        self.listed.last_use(object).or_else(|| Some(self.held.get(object)?.times.used))
     }
 }
 
@@ -175,6 +152,28 @@ impl Cache {
         self.held.remove(object).inspect(|held| self.bytes -= held.weight(object))
     }
 
+    /// Adds a victim's objects to those that go back. Returns its directory and entry, if it has a name. A listed file
+    /// is removed at once, because singling it out would cost more than all else.
+    pub(super) fn evict(&mut self, victim: Object, objects: &mut Vec<Object>) -> Option<(Ino, Entry)> {
+        if let Object::Whole(ino) = victim
+            && let Some((all, entry)) = self.listed.remove(ino)
+        {
+            let dir = all[0].ino();
+            objects.extend(all);
+            return Some((dir, entry));
+        }
+        let named = self.held.get(&victim).and_then(Held::entry).map(|entry| (victim.ino(), *entry));
+        objects.push(victim);
+        named
+    }
+
+    /// Drops the parts of a directory's listing that have this place.
+    pub(super) fn forget_page(&mut self, dir: Ino, place: Cookie) {
+        if let Some(held) = self.held.get_mut(&Object::Whole(dir)) {
+            self.bytes -= held.forget_page(&Key::Listing(dir, Reverse(place)));
+        }
+    }
+
     pub(crate) fn insert(&mut self, object: Object, held: Held) {
         self.remove(&object);
         self.bytes += held.weight(&object);
@@ -189,18 +188,18 @@ impl Cache {
     }
 
     /// Keeps a node's fact, as far as it is about objects that are wanted. `room` bounds the bytes of one listing.
-    pub(super) fn take(&mut self, fact: Fact, is_wanted: impl Fn(&Object) -> bool, room: usize, now: u64) {
+    pub(super) fn take(&mut self, fact: Fact, is_wanted: impl Fn(&Object) -> bool, room: usize, times: Times) {
         self.ended.next();
         self.listed.free_ended(1);
         if let (Object::Entry(dir, name), Record::File(entry, inode)) = (&fact.object, &fact.record)
             && fact.objects().all(|object| is_wanted(&object) && !self.held.contains_key(&object))
-            && self.listed.add((*dir, name.clone()), *entry, inode, now)
+            && self.listed.add((*dir, name.clone()), *entry, inode, times)
         {
             return;
         }
         for fact in fact.parts().filter(|fact| is_wanted(&fact.object)) {
             let is_of_use = !fact.shrinks() && !fact.is_rights_of_file();
-            self.keep(fact.object, Some(fact.record).filter(|_| is_of_use), Held::new, room, now);
+            self.keep(fact.object, Some(fact.record).filter(|_| is_of_use), Held::new, room, times.used);
         }
     }
 

@@ -7,6 +7,8 @@ use crate::types::{Ino, Object};
 
 /// The most values that are kept of one object.
 const VALUES_MAX: usize = 128;
+/// The uses of a copy within this time after it came count as one visit of a walk.
+const VISIT_US: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(crate) struct Held {
@@ -40,6 +42,8 @@ pub(crate) enum Origin {
 pub(crate) struct Times {
     pub(crate) since: u64,
     pub(super) used: u64,
+    /// The last use of an earlier copy that was [evicted](super::eviction); 0 if there was none.
+    pub(super) used_before: u64,
     /// The time until which the kernel may know something of the object.
     pub(crate) until: u64,
     /// The time until which the kernel may know something that it cannot be told to forget.
@@ -49,6 +53,12 @@ pub(crate) struct Times {
 impl Times {
     pub(super) fn new(now: u64) -> Times {
         Times { since: now, used: now, ..Times::default() }
+    }
+
+    /// Returns the use by which the copy ranks in a full cache. The oldest goes first.
+    pub(super) fn rank(&self) -> u64 {
+        let has_passed = self.used_before > 0 && self.until > 0 && self.used < self.since + VISIT_US;
+        if has_passed { self.used_before } else { self.used }
     }
 
     /// Whether the kernel knows nothing of the object any more.
@@ -86,6 +96,13 @@ impl Held {
     pub(crate) fn forget_records(&mut self) {
         self.values.clear();
         self.pages.clear();
+    }
+
+    /// Drops the parts of a listing that have this place. Returns the memory that they took.
+    pub(super) fn forget_page(&mut self, place: &Key) -> usize {
+        let freed = self.pages.extract_if(.., |page| page.rest(place).is_some()).map(|page| page.weight()).sum();
+        self.bytes -= freed;
+        freed
     }
 
     /// Keeps a record, in place of an older one of the same part. If the records take more than `room` bytes, the

@@ -11,6 +11,7 @@
 use super::held::{Held, Times};
 use crate::meta::{Entry, Inode, Key, Record, Value};
 use crate::types::{Ino, Name, Object};
+use std::cmp::max_by_key;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Range;
 
@@ -44,6 +45,11 @@ impl File {
         matches!(name, Object::Entry(dir, name) if (self.place.0, &self.place.1) == (*dir, name))
     }
 
+    /// Returns the times of the copy that was used last.
+    fn latest(&self) -> &Times {
+        max_by_key(&self.name, &self.whole, |times| times.used)
+    }
+
     fn objects(&self, ino: Ino) -> [Object; 3] {
         [Object::Entry(self.place.0, self.place.1.clone()), Object::Rights(ino), Object::Whole(ino)]
     }
@@ -56,15 +62,15 @@ impl Listed {
 
     /// Adds a file, or notes that it is used. Returns `false` if the file is here under another name, or the name for
     /// another file.
-    pub(super) fn add(&mut self, place: Place, entry: Entry, inode: &Inode, now: u64) -> bool {
+    pub(super) fn add(&mut self, place: Place, entry: Entry, inode: &Inode, times: Times) -> bool {
         match (self.files.entry(entry.ino), self.names.entry(place.clone())) {
             (btree_map::Entry::Vacant(file), btree_map::Entry::Vacant(name)) => {
                 name.insert(entry);
-                let new = File { place, inode: inode.clone(), name: Times::new(now), whole: Times::new(now) };
+                let new = File { place, inode: inode.clone(), name: times, whole: times };
                 self.bytes += file.insert(Box::new(new)).weight();
             }
             (btree_map::Entry::Occupied(mut file), _) if file.get().place == place && file.get().inode == *inode => {
-                file.get_mut().whole.used = now;
+                file.get_mut().whole.used = times.used;
             }
             _ => return false,
         }
@@ -119,12 +125,10 @@ impl Listed {
     /// Removes the file to which an object belongs, and returns its three copies.
     pub(super) fn single_out(&mut self, object: &Object) -> Option<[(Object, Held); 3]> {
         let ino = self.file_of(object)?;
-        let file = self.files.remove(&ino)?;
-        self.bytes -= file.weight();
-        let entry = self.names.remove(&file.place).map(Value::Entry);
+        let (file, entry) = self.take(ino)?;
         let [name, rights, whole] = file.objects(ino);
         let [mut of_name, mut of_rights, mut of_whole] = [file.name, file.name, file.whole].map(Held::with);
-        of_name.keep(Record::Value(Key::Entry(file.place.0, file.place.1), entry), usize::MAX);
+        of_name.keep(Record::Value(Key::Entry(file.place.0, file.place.1), Some(Value::Entry(entry))), usize::MAX);
         if file.name.until > 0 {
             of_rights.names.note(&name, file.name.until, 0);
         }
@@ -132,10 +136,26 @@ impl Listed {
         Some([(name, of_name), (rights, of_rights), (whole, of_whole)])
     }
 
-    /// Returns the files that the kernel knows nothing of, each with the time of its last use.
-    pub(super) fn unknown_to_kernel(&self, now: u64) -> impl Iterator<Item = (u64, Ino)> {
+    /// Removes a file. Returns its objects and its entry.
+    pub(super) fn remove(&mut self, ino: Ino) -> Option<([Object; 3], Entry)> {
+        self.take(ino).map(|(file, entry)| (file.objects(ino), entry))
+    }
+
+    fn take(&mut self, ino: Ino) -> Option<(Box<File>, Entry)> {
+        let file = self.files.remove(&ino)?;
+        self.bytes -= file.weight();
+        let entry = self.names.remove(&file.place)?;
+        Some((file, entry))
+    }
+
+    /// Returns the files that the kernel knows nothing of, each with the times of its last use.
+    pub(super) fn unknown_to_kernel(&self, now: u64) -> impl Iterator<Item = (Ino, &Times)> {
         let unknown = self.files.iter().filter(move |(_, file)| file.name.are_over(now) && file.whole.are_over(now));
-        unknown.map(|(ino, file)| (file.name.used.max(file.whole.used), *ino))
+        unknown.map(|(ino, file)| (*ino, file.latest()))
+    }
+
+    pub(super) fn last_use(&self, object: &Object) -> Option<u64> {
+        Some(self.files.get(&self.file_of(object)?)?.latest().used)
     }
 
     pub(super) fn objects(&self, ino: Ino) -> impl Iterator<Item = Object> {

@@ -8,7 +8,7 @@
 //!                                     |
 //!         Recall, end of the lease ---+--> gone
 //! ```
-//! The copies are bounded in bytes ([`Caching`]). Shortly before the bound, the least recently used ones go back.
+//! The copies are bounded in bytes ([`Caching`]). Shortly before the bound, some go back ([`eviction`]).
 //!
 //! Invariants:
 //! * a record is used only while its object's copy is held and the lease lasts;
@@ -17,6 +17,7 @@
 
 mod answer;
 mod cache;
+mod eviction;
 mod held;
 mod lease;
 mod listed;
@@ -35,16 +36,14 @@ use crate::meta::{Answer, Fact, Inode, Query, Record};
 use crate::session::{Reply, ToNode};
 use crate::types::{Cred, Ino, Object};
 use cache::Cache;
+use eviction::Eviction;
+use held::Times;
 use lease::Lease;
 use messages::Messages;
 use std::collections::BTreeMap;
 
-/// A copy that was not used for this long is given back.
-const UNUSED_US: u64 = 30_000_000;
 /// The most objects that one message gives back.
 const GIVE_BACK_MAX: usize = 4_096;
-/// The most copies and listed files that one sweep gives back. All programs wait meanwhile.
-const SWEPT_MAX: usize = 2 * GIVE_BACK_MAX;
 /// The most ordinary copies that only save questions. The others are kept for those that protect pages.
 const SAVING_MAX: usize = COPIES_OF_MOUNT_MAX / 4 * 3;
 /// The memory that the copies of a listed file take, roughly.
@@ -64,9 +63,7 @@ pub(super) struct Copies {
     stats: Stats,
     /// The last listing brought copies of its page and its entries, so the next one may be longer than its page.
     lists_whole: bool,
-    /// The time of the next search for unused copies: when the oldest one that the last search saw is old enough. A copy
-    /// that was in use then may go back later than it could, by [`UNUSED_US`] at most.
-    unused_from: u64,
+    eviction: Eviction,
 }
 
 /// The room for copies.
@@ -244,7 +241,10 @@ impl Copies {
         }
         let room = self.room_of_listing();
         let is_wanted = |object: &Object| !is_refused(object) && !self.messages.are_giving_back(object);
-        facts.into_iter().for_each(|fact| self.cache.take(fact, is_wanted, room, now));
+        for fact in facts {
+            let times = Times { used_before: self.eviction.last_use(&fact), ..Times::new(now) };
+            self.cache.take(fact, is_wanted, room, times);
+        }
         true
     }
 
@@ -293,17 +293,10 @@ impl Copies {
         self.stats.recalled += objects as u64;
     }
 
-    /// Returns copies that the kernel knows nothing of, and that nobody used for a while. If the cache is nearly full,
-    /// returns its least recently used eighth.
+    /// Returns copies that the kernel knows nothing of, and that have to go back now.
     pub(super) fn unused(&mut self, is_in_use: impl Fn(&Object) -> bool, now: u64) -> Vec<Object> {
-        let (patience, most) = match self.is_nearly_full() {
-            true => (1, SWEPT_MAX.min(self.cache.count_records().div_ceil(8))),
-            false if now < self.unused_from => return Vec::new(),
-            false => (UNUSED_US, SWEPT_MAX),
-        };
-        let (unused, oldest) = self.cache.least_used(most, patience, is_in_use, now);
-        self.unused_from = oldest + UNUSED_US;
-        unused
+        let is_full = self.is_nearly_full();
+        self.eviction.sweep(&mut self.cache, is_full, is_in_use, now)
     }
 
     /// Gives copies back of the mount's own accord.
@@ -321,27 +314,5 @@ impl Copies {
         self.left.clear();
         self.lease.end();
         self.messages.say_empty();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::cell::Cell;
-
-    #[test]
-    fn copies_are_searched_only_when_one_can_have_gone_unused() {
-        let (mut copies, [first, second]) = (Copies::default(), [2, 3].map(|ino| Object::Whole(Ino(ino))));
-        copies.cache.insert(first.clone(), Held::new(10));
-        assert_eq!(copies.unused(|_| false, 20), []);
-        copies.cache.insert(second.clone(), Held::new(30));
-
-        let looked_at = Cell::new(false);
-        assert_eq!(copies.unused(|_| looked_at.replace(true), UNUSED_US + 9), []);
-        assert!(!looked_at.get());
-        for (object, used) in [(first, 10), (second, 30)] {
-            assert_eq!(copies.unused(|_| false, UNUSED_US + used), std::slice::from_ref(&object));
-            copies.cache.remove(&object);
-        }
     }
 }

@@ -6,6 +6,7 @@ use crate::meta::ops::{Lookup, LookupName, Mkdir, ReadDir};
 use crate::meta::testing::World;
 use crate::meta::{Key, Memory, Recording, Step, Txn, Value};
 use crate::types::{Cookie, Object};
+use std::ops::Range;
 
 /// A mount whose node answers from a real tree, and gives out all copies.
 struct Reader {
@@ -57,6 +58,28 @@ impl Reader {
         Reader { store: World::with_files(count).store, ..Reader::new(&[]) }
     }
 
+    /// Makes so many directories of 150 files in the root, and gives the mount a cache of this size.
+    fn with_tree(dirs: usize, bytes: usize) -> Reader {
+        let mut world = World::new();
+        let dirs = (0..dirs).map(|number| world.dir_of(&Cred::ROOT, Ino::ROOT, &number.to_string(), 0o755));
+        Vec::from_iter(dirs).into_iter().for_each(|dir| world.fill(dir, 150));
+        let mut reader = Reader { store: world.store, ..Reader::new(&[]) };
+        reader.script.mount.set_caching(Caching { bytes, guesses: true });
+        reader
+    }
+
+    /// Lists the root's newest directories, and takes so long for each. Returns the number of entries that the node listed.
+    fn visit(&mut self, dirs: Range<usize>, takes: u64) -> usize {
+        let before = self.listed;
+        self.read_root(dirs.len());
+        for number in dirs.rev() {
+            self.script.wait(takes);
+            let dir = self.look_up(number);
+            assert_eq!(self.list(dir).len(), 150);
+        }
+        self.listed - before
+    }
+
     /// Asks a question. If the program has to wait, the node answers everything that was sent so far.
     fn ask(&mut self, query: impl Into<Query>) -> Answer {
         self.script.wait(500);
@@ -99,8 +122,10 @@ impl Reader {
         }
     }
 
-    fn look_up(&mut self, number: usize) {
-        self.ask(Lookup { dir: Ino::ROOT, name: LookupName::Name(name(&number.to_string())) });
+    fn look_up(&mut self, number: usize) -> Ino {
+        let found = self.ask(Lookup { dir: Ino::ROOT, name: LookupName::Name(name(&number.to_string())) });
+        let Answer::Attr(attr) = found else { panic!("{found:?}") };
+        attr.ino
     }
 
     fn list(&mut self, ino: Ino) -> Vec<Ino> {
@@ -109,11 +134,15 @@ impl Reader {
         entries.iter().map(|entry| entry.ino).collect()
     }
 
-    /// Reads so many entries of the root, as the kernel does.
     fn read_root(&mut self, count: usize) {
+        self.read(Ino::ROOT, count);
+    }
+
+    /// Reads so many entries of a directory, as the kernel does.
+    fn read(&mut self, ino: Ino, count: usize) {
         let (mut after, mut read) = (Cookie(0), 0);
         while read < count {
-            let page = self.ask(ReadDir { ino: Ino::ROOT, after, max: 192, attrs: true });
+            let page = self.ask(ReadDir { ino, after, max: 192, attrs: true });
             let Answer::Listing { entries, .. } = page else { panic!("{page:?}") };
             (after, read) = (entries.last().unwrap().cookie, read + entries.len());
         }
@@ -137,6 +166,13 @@ fn a_walk_waits_for_few_of_its_directories() {
     let mut reader = Reader::new(&[10, 10, 5]);
     assert_eq!(reader.walk(Ino::ROOT), 611);
     assert!(reader.round_trips < 61 && reader.questions < 700, "{}, {}", reader.round_trips, reader.questions);
+}
+
+#[test]
+fn a_walk_has_the_whole_first_page_of_long_directories_listed_ahead() {
+    let mut reader = Reader::new(&[20, 600]);
+    reader.list(Ino::ROOT).into_iter().for_each(|dir| reader.read(dir, 600));
+    assert_eq!(reader.script.mount.stats().asked, 2);
 }
 
 #[test]
@@ -219,7 +255,7 @@ fn slow_lookups_bring_their_page_too() {
 #[test]
 fn names_that_are_looked_up_in_a_row_come_by_the_page() {
     let mut reader = Reader::new(&[3_000]);
-    (0..1_500).chain((1_500..3_000).rev()).for_each(|number| reader.look_up(number));
+    (0..1_500).chain((1_500..3_000).rev()).for_each(|number| _ = reader.look_up(number));
     assert_eq!(reader.round_trips, 4 + 3, "four names show the pattern, and three pages follow");
 }
 
@@ -242,20 +278,26 @@ fn a_directory_larger_than_the_cache_comes_by_the_page_and_names_in_use_stay() {
 /// The root has so many directories that they come in two pages.
 #[test]
 fn a_walk_through_a_tree_larger_than_the_cache_has_few_files_listed_twice() {
-    let mut world = World::new();
-    let dirs = Vec::from_iter((0..300).map(|number| world.dir_of(&Cred::ROOT, Ino::ROOT, &number.to_string(), 0o755)));
-    dirs.iter().for_each(|dir| world.fill(*dir, 150));
-    let mut reader = Reader { store: world.store, ..Reader::new(&[]) };
-    reader.script.mount.set_caching(Caching { bytes: 16 << 20, guesses: true });
-    reader.read_root(300);
-    for (number, dir) in dirs.into_iter().enumerate().rev() {
-        // A program takes this long to look at the files of a directory.
-        reader.script.wait(1_500);
-        reader.look_up(number);
-        assert_eq!(reader.list(dir).len(), 150);
-    }
-    let (listed, asked) = (reader.listed, reader.script.mount.stats().asked);
-    assert!(listed < 45_000 * 5 / 4 && asked < 60, "{listed} entries, {asked} questions");
+    let mut reader = Reader::with_tree(300, 16 << 20);
+    let (listed, asked) = (reader.visit(0..300, 1_500), reader.script.mount.stats().asked);
+    assert!(listed < 45_000 * 7 / 6 && asked < 65, "{listed} entries, {asked} questions");
+}
+
+/// The cache holds about 26,000 of the 45,000 files, and needs a part of that for the files that pass through.
+#[test]
+fn later_walks_through_a_tree_larger_than_the_cache_find_a_part_of_it_here() {
+    let mut reader = Reader::with_tree(300, 16 << 20);
+    let listed = [(); 4].map(|()| reader.visit(0..300, 15_000));
+    let asked = reader.script.mount.stats().asked;
+    assert!(listed[1..].iter().all(|listed| *listed < 28_000) && asked < 100, "{listed:?}, {asked} questions");
+}
+
+#[test]
+fn a_part_that_fits_gets_the_cache_when_the_walks_keep_to_it() {
+    let mut reader = Reader::with_tree(300, 16 << 20);
+    (0..2).for_each(|_| _ = reader.visit(0..300, 15_000));
+    let listed = [(); 3].map(|()| reader.visit(200..300, 15_000));
+    assert!(listed[2] < 1_000, "{listed:?}");
 }
 
 #[test]
@@ -263,9 +305,9 @@ fn random_lookups_in_a_directory_larger_than_the_cache_list_few_pages() {
     let mut reader = Reader::with_files(40_000);
     reader.script.mount.set_caching(Caching { bytes: 8 << 20, guesses: true });
     let mut random = std::iter::successors(Some(1), |last| Some(last * 48_271 % 2_147_483_647));
-    random.by_ref().take(1_000).for_each(|number| reader.look_up(number % 40_000));
+    random.by_ref().take(1_000).for_each(|number| _ = reader.look_up(number % 40_000));
     let before = reader.listed;
-    random.take(1_000).for_each(|number| reader.look_up(number % 40_000));
+    random.take(1_000).for_each(|number| _ = reader.look_up(number % 40_000));
     assert!(reader.listed - before < 10_000, "{} entries", reader.listed - before);
 }
 
@@ -278,7 +320,7 @@ fn a_program_that_reads_all_names_first_finds_their_attributes_here() {
         let Answer::Listing { entries, end } = page else { panic!("{page:?}") };
         (after, is_over) = (entries.last().unwrap().cookie, end);
     }
-    (0..6_000).for_each(|number| reader.look_up(number));
+    (0..6_000).for_each(|number| _ = reader.look_up(number));
     assert_eq!(reader.questions, 6, "one for each page");
 }
 
@@ -287,7 +329,7 @@ fn a_listed_file_takes_less_than_600_bytes_of_the_cache() {
     let mut reader = Reader::with_files(6_000);
     reader.script.mount.set_caching(Caching { bytes: 6_000 * 600, guesses: true });
     let mut look_at_all = || {
-        (0..6_000).for_each(|number| reader.look_up(number));
+        (0..6_000).for_each(|number| _ = reader.look_up(number));
         reader.questions
     };
     assert_eq!(look_at_all(), look_at_all());
