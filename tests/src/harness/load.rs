@@ -186,14 +186,19 @@ pub fn longest_between(promised: &[Promised], from: Option<Instant>, to: Option<
     between.map(|(_, took)| *took).max().unwrap_or(SLOW)
 }
 
-/// Runs lines of shell again and again until told to stop, and counts the runs. Each must succeed.
-pub fn repeats(folder: &Path, lines: &str, stop: &AtomicBool, done: &AtomicU64) {
+/// Runs lines of shell again and again until told to stop, and counts the runs. Each must succeed. Returns the time
+/// of the longest run.
+pub fn repeats(folder: &Path, lines: &str, stop: &AtomicBool, done: &AtomicU64) -> Duration {
+    let mut longest = Duration::ZERO;
     while !stop.load(Ordering::SeqCst) {
+        let began = Instant::now();
         let outcome = try_sh(folder, lines);
+        longest = longest.max(began.elapsed());
         assert!(outcome.is_ok(), "after {done:?} times: {lines}\n{}{}", outcome.out, outcome.err);
         done.fetch_add(1, Ordering::SeqCst);
         std::thread::sleep(Duration::from_millis(sized(600, 50)));
     }
+    longest
 }
 
 /// Makes files, and lines in the log that others write too, each with fsync, until its mount is killed. The program

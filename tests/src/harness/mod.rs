@@ -24,6 +24,7 @@ mod narrow;
 mod net;
 mod place;
 mod process;
+mod progress;
 mod secret;
 mod shaken;
 mod shell;

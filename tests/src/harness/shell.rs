@@ -1,3 +1,4 @@
+use super::progress;
 use super::secret::with_secret;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::ffi::OsStr;
@@ -72,27 +73,27 @@ fn run(patience: Duration, folder: &Path, lines: &str) -> Result<Outcome, String
         .spawn()
         .map_err(|error| format!("in {}: {lines}\nsh does not start: {error}", folder.display()))?;
     let started = Instant::now();
-    let (mut pause, mut late) = (Duration::from_millis(1), false);
+    let (mut pause, mut late) = (Duration::from_millis(1), None);
     let status = loop {
         if let Some(status) = child.try_wait().map_err(|error| error.to_string())? {
             break Some(status);
         }
-        if late {
+        if late.is_some() {
             break None;
         }
         if started.elapsed() > patience {
+            late = Some(progress::of_group(child.id()));
             let group = Pid::from_raw(child.id() as i32).expect("a process id");
             let _ended_meanwhile = kill_process_group(group, Signal::KILL);
             // A program that waits in the kernel for a mount cannot be killed: it is left behind.
             pause = Duration::from_millis(500);
-            late = true;
         }
         std::thread::sleep(pause);
         pause = pause.max((pause * 2).min(Duration::from_millis(20)));
     };
     let (out, err) = (read(&mut out), read(&mut err));
-    if late {
-        return Err(format!("in {}: {lines}\ndid not end within {patience:?}\n{out}{err}", folder.display()));
+    if let Some(threads) = late {
+        return Err(format!("in {}: {lines}\ndid not end within {patience:?}\n{threads}{out}{err}", folder.display()));
     }
     Ok(Outcome { code: status.and_then(|status| status.code()), out, err })
 }

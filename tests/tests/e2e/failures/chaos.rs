@@ -302,19 +302,20 @@ fn every_promised_result_outlives_everything_that_goes_wrong() {
     let mut struck: Vec<(Fault, Instant)> = Vec::new();
     let began = Instant::now();
     let mut promised = std::thread::scope(|scope| {
-        for counter in &counters {
-            scope.spawn(|| counted.fetch_add(counts(counter, &stop), Ordering::SeqCst));
-        }
+        let count = |counter| _ = counted.fetch_add(counts(counter, &stop), Ordering::SeqCst);
+        let mut programs = Vec::from_iter(counters.iter().map(|counter| scope.spawn(move || count(counter))));
         if has_git {
-            scope.spawn(|| repeats(&git, GIT, &stop, &committed));
+            programs.push(scope.spawn(|| println!("longest commit: {:.2?}", repeats(&git, GIT, &stop, &committed))));
         }
         if has_sqlite {
-            scope.spawn(|| repeats(&db, SQLITE, &stop, &inserted));
+            programs.push(scope.spawn(|| println!("longest insert: {:.2?}", repeats(&db, SQLITE, &stop, &inserted))));
         }
         let _stops = Stops(&stop);
         under_load(&loads, || {
             let mut order: Vec<Fault> = Vec::new();
             while began.elapsed() < runs_for {
+                // The test shows the ends of the logs when it fails, so it must fail soon after a program.
+                assert!(!programs.iter().any(|program| program.is_finished()), "a program has failed");
                 if order.is_empty() {
                     order.extend(
                         ALL.into_iter()
