@@ -3,6 +3,7 @@
 use crate::nodes::{FIRST, LAST};
 use crate::planted::Planted;
 use crate::rng::mix;
+use baton_core::limits::TOKENS_KEPT;
 use baton_core::protocol::DELEGATES;
 use baton_core::types::{Members, NodeId};
 
@@ -33,6 +34,8 @@ pub struct Plan {
     pub quiet_us: u64,
     /// The number of extents that one operation frees. A low number makes small files count as large ones.
     pub extents_at_once: usize,
+    /// The number of tokens above which a node makes room. A low number has it recall copies all the time.
+    pub tokens_kept: usize,
     /// The room for slices on the smallest disk. Others have two or three times as much.
     pub disk: u64,
     /// Mounts are invited and removed all the time.
@@ -69,6 +72,7 @@ impl Plan {
             spread: draw(6, 2) == 0,
             away_after_us: [2_000_000, 5_000_000, 600_000_000][draw(7, 3) as usize],
             extents_at_once,
+            tokens_kept: if draw(14, 8) == 7 { 3 } else { TOKENS_KEPT },
             disk: [300_000, 2_000_000, ROOMY][draw(8, 3) as usize],
             quiet_us: [200_000, 1_000_000, 5_000_000][draw(9, 3) as usize],
             guests: false,

@@ -36,6 +36,8 @@ pub struct Config {
     /// [`EXTENTS_AT_ONCE`](crate::limits::EXTENTS_AT_ONCE), the same on every node. The simulator uses a smaller
     /// number, so that small files count as large ones.
     pub extents_at_once: usize,
+    /// [`TOKENS_KEPT`](crate::limits::TOKENS_KEPT). The simulator uses a smaller number too, so that a few files crowd a node.
+    pub tokens_kept: usize,
 }
 
 /// Everything that a node finds on its disk when it starts.

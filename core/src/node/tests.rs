@@ -3,6 +3,7 @@
 
 mod breaks;
 mod copies;
+mod crowding;
 mod disks;
 mod fairness;
 mod freezing;
@@ -20,7 +21,7 @@ mod versions;
 mod votes;
 
 use super::*;
-use crate::limits::EXTENTS_AT_ONCE;
+use crate::limits::{EXTENTS_AT_ONCE, TOKENS_KEPT};
 use crate::meta::ops::{Fallocate, FallocateHow, GetAttr, Mkdir, SliceRef, Write, WriteAt, WriteData};
 use crate::meta::{Answer, Key, Memory, Op, Query, Store, Value};
 use crate::protocol::{Batch, Item, Speaks, ToPeer, Unspoken, Written, encode_batch};
@@ -165,6 +166,7 @@ impl Cluster {
             merge: MergeRule::default(),
             speaks: self.builds.get(&id).copied().unwrap_or(FIRST_BUILD),
             extents_at_once: EXTENTS_AT_ONCE,
+            tokens_kept: TOKENS_KEPT,
         }
     }
 

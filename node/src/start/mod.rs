@@ -32,7 +32,7 @@ use crate::service::{
 };
 use crate::slices::{Repair, Slices, scrub};
 use crate::storage::{DataFolder, Recovered};
-use baton_core::limits::EXTENTS_AT_ONCE;
+use baton_core::limits::{EXTENTS_AT_ONCE, TOKENS_KEPT};
 use baton_core::node::{Config, NodeMachine, Now, Recovered as Found, Unfit};
 use baton_core::types::{ClusterId, Members, Owner};
 use baton_core::upkeep::MergeRule;
@@ -200,6 +200,7 @@ fn machine(
         away_after_us: u64::try_from(config.away_after.as_micros()).unwrap_or(u64::MAX),
         speaks: SPEAKS,
         extents_at_once: EXTENTS_AT_ONCE,
+        tokens_kept: TOKENS_KEPT,
         founder: founder(),
     };
     NodeMachine::new(config, found, now).map_err(|unfit| match unfit {

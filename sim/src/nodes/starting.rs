@@ -86,6 +86,7 @@ impl Node {
             serves: self.serves(plan),
             speaks: self.build.speaks(),
             extents_at_once: plan.extents_at_once,
+            tokens_kept: plan.tokens_kept,
             merge: MergeRule {
                 sizes: RunSizes { least: 2_000, most: 10_000, extents: plan.extents_at_once },
                 quiet_us: plan.quiet_us,

@@ -40,8 +40,8 @@ const COPIES_MAX: usize = 2_000_000;
 /// The most copies of listed files, of one mount and in all. They take 30 bytes each if no two numbers follow each other.
 const LISTED_OF_MOUNT_MAX: usize = 3_000_000;
 const LISTED_MAX: usize = 4 * LISTED_OF_MOUNT_MAX;
-/// The most copies of one directory's objects that are recalled at once. The next ones follow when these have come back.
-const RECALLED_AT_ONCE: usize = 4_096;
+/// The most copies in one recall. The next ones of a directory follow when these have come back.
+pub(super) const RECALLED_AT_ONCE: usize = 4_096;
 
 /// The number of listed names that are checked in each tick.
 const PRUNED_AT_ONCE: usize = 4_096;
@@ -327,6 +327,13 @@ impl Copies {
     /// Whether any mount has a copy of one of this file's or directory's objects.
     pub(super) fn are_given(&self, ino: Ino) -> bool {
         self.given_of.contains_key(&ino) || self.holders.values().any(|holder| holder.listed.has_any_of(ino))
+    }
+
+    /// Whether any mount has a copy of a name in this directory.
+    pub(super) fn are_names_given(&self, dir: Ino) -> bool {
+        let [.., names] = Object::all_of(dir);
+        self.holders.values().any(|holder| holder.listed.has_names_in(dir))
+            || self.of.range((names.start, Conn(0))..(names.end, Conn(0))).next().is_some()
     }
 
     /// Returns this file's or directory's objects of which mounts have copies, but no more than are recalled at once.

@@ -59,7 +59,7 @@ use crate::session::ToMount;
 use crate::token::Row;
 use crate::types::{Ino, NodeId, Object};
 use admission::Admission;
-use copies::Copies;
+use copies::{Copies, RECALLED_AT_ONCE};
 use holders::Holders;
 use offer::Offer;
 use questions::Questions;
@@ -176,6 +176,17 @@ impl Gate {
         let objects = self.copies.given_objects(ino);
         let asked = self.copies.ask_back(&objects, None, here.mono());
         tell_recalls(asked, out);
+    }
+
+    /// Does the same for many files, with few messages.
+    fn recall_files(&mut self, files: &[Ino], here: &Here, out: &mut Outbox) {
+        for files in files.chunks(RECALLED_AT_ONCE / 2) {
+            let objects = Vec::from_iter(files.iter().flat_map(|ino| [Object::Whole(*ino), Object::Rights(*ino)]));
+            if self.copies.single_out(&objects, &*here.state.read()).is_err() {
+                return out.stop("the state store cannot be read");
+            }
+            tell_recalls(self.copies.ask_back(&objects, None, here.mono()), out);
+        }
     }
 
     /// Ends an exclusive use of a token. The root also lets go of the token if none of its mounts has a copy.

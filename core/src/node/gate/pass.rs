@@ -70,8 +70,8 @@ impl Gate {
             self.tokens.renew(leader, now, out);
         }
         self.send_admitted_again(here, out);
-        let copies = &self.copies;
-        self.tokens.let_go_of_idle(now, here.stamp(), |ino| copies.are_given(ino));
+        let files = self.tokens.sweep(&self.copies, here.consensus.config.tokens_kept, here.stamp(), now);
+        self.recall_files(&files, here, out);
     }
 
     /// Handles the leader's renewal of this node's lease on its tokens. Mounts that had asked in vain for a lease get

@@ -27,15 +27,18 @@
 //!   keeps holding them until it has applied the command;
 //! * a token is used only when the state here has reached the index that came with it.
 
+mod sweep;
+
 use super::copies::CopyUse;
 use super::edges::Edge;
-use crate::limits::SWEPT_AT_ONCE;
+use crate::limits::{SWEPT_AT_ONCE, TOKENS_KEPT};
 use crate::node::outbox::Outbox;
 use crate::node::tree::Tree;
 use crate::protocol::{Parcel, ToPeer, TreeId};
 use crate::token::{Mode, Output, Row, Vertex, Wanted};
 use crate::types::{Ino, NodeId, Numbers};
 use std::collections::{BTreeMap, BTreeSet};
+use sweep::Sweep;
 
 /// The interval at which a node renews its lease, and the time for which it continues after somebody last used the
 /// lease.
@@ -43,11 +46,8 @@ const RENEW_US: u64 = 150_000;
 const ACTIVE_US: u64 = 3_000_000;
 /// A node's clock may be slower than the leader's by one part in this many.
 const CLOCK_MARGIN: u64 = 10;
-/// A node lets go of tokens that were not used for this long, and looks for them at this interval.
-const IDLE_US: u64 = 10_000_000;
-const SWEEP_US: u64 = 1_000_000;
-/// Above this many tokens, a node asks for no more shared ones.
-const HOLDS_MAX: usize = 1_000_000;
+/// Above this many tokens, a node asks for no more shared ones. The [`sweep`] makes room before that.
+const HOLDS_MAX: usize = TOKENS_KEPT + TOKENS_KEPT / 3;
 /// The most messages in one parcel.
 pub const PARCEL_MAX: usize = 4_096;
 /// For this long, a node does not ask again for an object that it had to give up. Each further loss in a row doubles
@@ -83,10 +83,9 @@ pub(super) struct Tokens {
     /// When each token that is held was last used.
     used: BTreeMap<Ino, u64>,
     quiet: BTreeMap<Ino, Quiet>,
-    /// When the last search for unused tokens ended, and the objects at which the searches continue.
-    swept: u64,
-    sweeps_from: Ino,
+    /// The object at which the search for quiet times that are over continues.
     quiet_from: Ino,
+    sweep: Sweep,
     came: u64,
     went: u64,
     refused: u64,
@@ -144,9 +143,8 @@ impl Tokens {
             revoking: BTreeMap::new(),
             used: BTreeMap::new(),
             quiet: BTreeMap::new(),
-            swept: 0,
-            sweeps_from: Ino(0),
             quiet_from: Ino(0),
+            sweep: Sweep::default(),
             came: 0,
             went: 0,
             refused: 0,
@@ -462,28 +460,5 @@ impl Tokens {
     pub(super) fn renewed(&mut self, sent: u64, lasts: u64) {
         let until = sent.saturating_add(lasts - lasts / CLOCK_MARGIN);
         self.until = self.until.max(until);
-    }
-
-    /// Lets go of tokens that were not used for long: they go back towards the root. Each tick looks at some of the
-    /// objects. `are_given`: mounts here have copies of the object.
-    pub(super) fn let_go_of_idle(&mut self, now: u64, stamp: u64, are_given: impl Fn(Ino) -> bool) {
-        self.forget_quiet(now);
-        if now < self.swept + SWEEP_US {
-            return;
-        }
-        let known: Vec<_> = self.vertex.known_from(self.sweeps_from).take(SWEPT_AT_ONCE).collect();
-        for &(ino, held) in &known {
-            let is_used = self.used.get(&ino).is_some_and(|at| now < at + IDLE_US) || are_given(ino);
-            if held.is_some() && !is_used {
-                self.let_go(ino, stamp);
-            }
-            if held.is_none() || !is_used {
-                self.vertex.tidy(ino);
-            }
-        }
-        match known.last() {
-            Some((last, _)) if known.len() == SWEPT_AT_ONCE => self.sweeps_from = Ino(last.0 + 1),
-            _ => (self.swept, self.sweeps_from) = (now, Ino(0)),
-        }
     }
 }

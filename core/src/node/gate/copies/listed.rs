@@ -43,7 +43,11 @@ impl Listed {
 
     /// Whether there is a copy of any object of this file or directory.
     pub(super) fn has_any_of(&self, ino: Ino) -> bool {
-        self.wholes.contains(ino) || self.rights.contains(ino) || self.names.contains_key(&ino)
+        self.wholes.contains(ino) || self.rights.contains(ino) || self.has_names_in(ino)
+    }
+
+    pub(super) fn has_names_in(&self, dir: Ino) -> bool {
+        self.names.contains_key(&dir)
     }
 
     /// Removes the copy of an object. Returns whether there was one.
