@@ -2,10 +2,14 @@
 
 use super::TRIES_FOR;
 use super::ahead::{held_file, is_delegated, mount};
-use baton_tests::harness::{Cluster, Delay, Mount, Narrow, Place, eventually_ok, number_from_env, sh, sum_without};
+use baton_tests::harness::load::Stops;
+use baton_tests::harness::{
+    Cluster, Delay, Mount, Narrow, Place, eventually, eventually_ok, number_from_env, sh, sized, sum_without,
+};
 use rustix::fs::OFlags;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 fn metric(mount: &Mount, name: &str) -> u64 {
@@ -130,6 +134,31 @@ fn a_directory_larger_than_the_cache_comes_in_bulk() {
     });
     place.sh("for name in 1 4000 8000; do baton append $T/$name text; done");
     assert_eq!(sh(mount.dir(), "find . -type f -size +0 | sort"), "./1\n./4000\n./8000\n");
+}
+
+/// A walk waits for the guesses that are under way, which a lost node never answers.
+#[test]
+fn walks_beyond_the_cache_see_every_file_while_leaders_are_killed() {
+    let mut cluster = Cluster::start();
+    let place = Place::new(&cluster, "walked");
+    place.sh("for dir in $(seq 60); do mkdir $dir; (cd $dir; seq 150 | xargs touch); done; baton put . $T");
+    let mount = Mount::start_with(&cluster.addresses(), &["-o", "cache=4M", "--metrics", "127.0.0.1:0"]);
+    let (tree, stop) = (mount.path("walked"), AtomicBool::new(false));
+    let calls = || metric(&mount, "call_seconds_count");
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !stop.load(Ordering::SeqCst) {
+                assert_eq!(sh(&tree, "find . -type f -size 0 | wc -l"), "9000\n");
+            }
+        });
+        let _stops = Stops(&stop);
+        for _ in 0..sized(2, 4) {
+            let (leader, before) = (cluster.leader(), calls());
+            eventually("the walks go on", TRIES_FOR, || (calls() > before + 100).then_some(()));
+            cluster.kill(leader);
+            cluster.restart(leader);
+        }
+    });
 }
 
 /// Short files share their stream with the questions by which a mount looks for a nearer node, every three seconds.
