@@ -74,9 +74,9 @@ pub const LAYERS_MAX: usize = 8;
 /// mounts that the node forgets in each tick. A mount may have had a million copies, and a node may hold as many
 /// objects: to handle all of them at once would take seconds.
 pub const SWEPT_AT_ONCE: usize = 8_192;
-/// The number of tokens above which a node makes room for new ones. It holds a third more at most.
-pub const TOKENS_KEPT: usize = 750_000;
 pub const FORGOTTEN_AT_ONCE: usize = 8_192;
+/// The number of tokens above which a node makes room for new ones. With a third more, it asks for no shared ones.
+pub const TOKENS_KEPT: usize = 750_000;
 /// The most levels of directories that a rename follows. No path that a program can name (PATH_MAX) has more.
 pub const DEPTH_MAX: usize = 2_048;
 /// The longest path in a change event: Linux's own limit for the paths of programs.

@@ -329,6 +329,14 @@ impl Copies {
         self.given_of.contains_key(&ino) || self.holders.values().any(|holder| holder.listed.has_any_of(ino))
     }
 
+    /// Returns the number of mounts that have a copy of this file's attributes or rights.
+    pub(super) fn count_mounts_with(&self, ino: Ino) -> usize {
+        let objects = [Object::Whole(ino), Object::Rights(ino)];
+        let has =
+            |holder: &&Holder| holder.listed.has_any_of(ino) || objects.iter().any(|one| holder.has.contains(one));
+        self.holders.values().filter(has).count()
+    }
+
     /// Whether any mount has a copy of a name in this directory.
     pub(super) fn are_names_given(&self, dir: Ino) -> bool {
         let [.., names] = Object::all_of(dir);

@@ -178,7 +178,7 @@ impl Gate {
         tell_recalls(asked, out);
     }
 
-    /// Does the same for many files, with few messages.
+    /// Recalls the copies of many files with few messages. Their names stay with the mounts.
     fn recall_files(&mut self, files: &[Ino], here: &Here, out: &mut Outbox) {
         for files in files.chunks(RECALLED_AT_ONCE / 2) {
             let objects = Vec::from_iter(files.iter().flat_map(|ino| [Object::Whole(*ino), Object::Rights(*ino)]));

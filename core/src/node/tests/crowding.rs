@@ -81,3 +81,15 @@ fn a_full_node_recalls_its_surplus_and_keeps_the_tokens_until_the_copies_are_bac
     crowd.cluster.says_at(crowd.node, A, ToNode::Returned(recalled));
     assert_eq!((crowd.rests(), crowd.held()), (Vec::new(), 21));
 }
+
+#[test]
+fn a_token_that_is_used_again_after_its_recall_stays() {
+    let mut crowd = Crowd::new(18);
+    let recalled = crowd.rests();
+    let (node, used) = (crowd.node, recalled[0].ino());
+    crowd.cluster.says_at(node, A, ToNode::Returned(recalled));
+    crowd.asks(GetAttr { ino: used }.into());
+    crowd.cluster.pass(2 * TICK_US);
+    let row = crowd.cluster.machine(node).tokens(used, 1).remove(0);
+    assert_eq!((row.object, row.held.is_some(), crowd.held()), (used, true, 22));
+}

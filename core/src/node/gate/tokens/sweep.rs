@@ -1,13 +1,15 @@
 //! # The search for tokens that can go back
 //!
 //! The search goes through the objects in the order of their numbers, some in each tick. A node that holds more tokens is
-//! less patient, so that it always has room for those that its mounts need next:
+//! less patient, so that there is room for those that its mounts need next:
 //!
 //! | tokens held | these go back |
 //! |---|---|
 //! | up to [`tokens_kept`](crate::node::Config::tokens_kept) | those without copies that were not used for 10 s |
 //! | more | those without copies that were not used for 1 s |
-//! | a sixth more | those of files with copies too, after a recall |
+//! | over 7/6 of that | those with copies too, after a recall, except for directories whose names have copies |
+//!
+//! The node does not see which copies its mounts use, so it may recall those of a busy file.
 //!
 //! Invariant: a token goes back only if no mount here has a copy of its object.
 
@@ -20,7 +22,7 @@ use std::collections::BTreeSet;
 /// A token counts as used for this long, and for less on a crowded node.
 const IDLE_US: u64 = 10_000_000;
 const CROWDED_IDLE_US: u64 = 1_000_000;
-/// The pause after each round through all objects. A crowded node makes none.
+/// The pause after each round through all objects. A crowded node does not pause.
 const PAUSE_US: u64 = 1_000_000;
 
 #[derive(Default)]
@@ -41,7 +43,7 @@ impl Tokens {
             return Vec::new();
         }
         let known = Vec::from_iter(self.vertex.known_from(self.sweep.from).take(SWEPT_AT_ONCE));
-        let mut to_recall = Vec::new();
+        let (mut to_recall, mut work) = (Vec::new(), 0);
         for &(ino, held) in &known {
             let idle = if self.staying() > kept { CROWDED_IDLE_US } else { IDLE_US };
             if held.is_none() {
@@ -51,7 +53,8 @@ impl Tokens {
             } else if !copies.are_given(ino) {
                 self.let_go(ino, stamp);
                 self.vertex.tidy(ino);
-            } else if self.staying() > kept + kept / 6 && self.may_recall(ino, copies) {
+            } else if self.staying() > kept + kept / 6 && work < SWEPT_AT_ONCE && self.may_recall(ino, copies) {
+                work += copies.count_mounts_with(ino);
                 to_recall.extend(self.sweep.recalled.insert(ino).then_some(ino));
             }
         }
