@@ -141,14 +141,14 @@ fn a_directory_larger_than_the_cache_comes_in_bulk() {
 fn walks_beyond_the_cache_see_every_file_while_leaders_are_killed() {
     let mut cluster = Cluster::start();
     let place = Place::new(&cluster, "walked");
-    place.sh("for dir in $(seq 60); do mkdir $dir; (cd $dir; seq 150 | xargs touch); done; baton put . $T");
-    let mount = Mount::start_with(&cluster.addresses(), &["-o", "cache=4M", "--metrics", "127.0.0.1:0"]);
+    place.sh("for dir in $(seq 60); do mkdir $dir; (cd $dir; seq 600 | xargs touch); done; baton put . $T");
+    let mount = Mount::start_with(&cluster.addresses(), &["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
     let (tree, stop) = (mount.path("walked"), AtomicBool::new(false));
     let calls = || metric(&mount, "call_seconds_count");
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !stop.load(Ordering::SeqCst) {
-                assert_eq!(sh(&tree, "find . -type f -size 0 | wc -l"), "9000\n");
+                assert_eq!(sh(&tree, "find . -type f -size 0 | wc -l"), "36000\n");
             }
         });
         let _stops = Stops(&stop);
