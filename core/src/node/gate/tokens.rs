@@ -38,7 +38,6 @@ use crate::protocol::{Parcel, ToPeer, TreeId};
 use crate::token::{Mode, Output, Row, Vertex, Wanted};
 use crate::types::{Ino, NodeId, Numbers};
 use std::collections::{BTreeMap, BTreeSet};
-use sweep::Sweep;
 
 /// The interval at which a node renews its lease, and the time for which it continues after somebody last used the
 /// lease.
@@ -60,6 +59,16 @@ const QUIET_DOUBLINGS: u32 = 5;
 struct Quiet {
     until: u64,
     times: u32,
+}
+
+/// The progress of the [`sweep`].
+#[derive(Default)]
+struct Sweep {
+    /// When the last round ended, and the object at which this one continues.
+    ended: u64,
+    from: Ino,
+    /// The files whose copies were recalled to make room, and have not all come back.
+    recalled: BTreeSet<Ino>,
 }
 
 pub(super) struct Tokens {

@@ -17,22 +17,12 @@ use super::Tokens;
 use crate::limits::SWEPT_AT_ONCE;
 use crate::node::gate::copies::Copies;
 use crate::types::Ino;
-use std::collections::BTreeSet;
 
 /// A token counts as used for this long, and for less on a crowded node.
 const IDLE_US: u64 = 10_000_000;
 const CROWDED_IDLE_US: u64 = 1_000_000;
 /// The pause after each round through all objects. A crowded node does not pause.
 const PAUSE_US: u64 = 1_000_000;
-
-#[derive(Default)]
-pub(super) struct Sweep {
-    /// When the last round ended, and the object at which this one continues.
-    ended: u64,
-    from: Ino,
-    /// The files whose copies were recalled to make room, and have not all come back.
-    recalled: BTreeSet<Ino>,
-}
 
 impl Tokens {
     /// Lets go of unused tokens. Returns the files whose copies have to be recalled.
