@@ -2,7 +2,7 @@
 
 use baton_core::meta::{Content, Entry, Extent, Key, Store, Value};
 use baton_core::types::{Cookie, Ino, Kind, Name, SessionId, SliceId};
-use baton_node::storage::{LogWrite, Mark, RaftLog, SliceStore, State};
+use baton_node::storage::{Cache, LogWrite, Mark, RaftLog, SliceStore, State};
 use baton_proto::Summed;
 use raft::eraftpb::Entry as LogEntry;
 use std::cmp::Reverse;
@@ -101,7 +101,9 @@ fn slices(folder: &Path) -> Result<(), Failed> {
             let writers: Vec<_> = (0..threads)
                 .map(|thread| {
                     let (store, data) = (&store, &data);
-                    scope.spawn(move || (0..count / threads).try_for_each(|number| store.put(id(thread, number), data)))
+                    scope.spawn(move || {
+                        (0..count / threads).try_for_each(|number| store.put(id(thread, number), data, Cache::Bypass))
+                    })
                 })
                 .collect();
             writers.into_iter().try_for_each(|writer| writer.join().expect("a writer does not panic"))

@@ -2,7 +2,7 @@
 //! `.ci/fuzz` runs each of these tests for as long as wished.
 
 use crate::storage::state::snapshot::{Import, Part};
-use crate::storage::{DataFolder, LogWrite, Mark, RaftLog, SliceStore, State};
+use crate::storage::{Cache, DataFolder, LogWrite, Mark, RaftLog, SliceStore, State};
 use crate::{ConfigFile, IpList, topology};
 use baton_core::meta::{Store, format};
 use baton_core::types::{Members, NodeId, Owner, SessionId, SliceId, Stamp};
@@ -58,7 +58,7 @@ proptest! {
         let ids = [1, 2, 3].map(|number| SliceId { session: SessionId(1), number });
         let dir = folder(&how, |dir| {
             let (store, _) = SliceStore::open(dir).unwrap();
-            ids.map(|id| store.put(id, &Summed::new(id.to_string().into())).unwrap())
+            ids.map(|id| store.put(id, &Summed::new(id.to_string().into()), Cache::Bypass).unwrap())
         });
         let Ok((store, _)) = SliceStore::open(dir.path()) else { return Ok(()) };
         for id in ids {

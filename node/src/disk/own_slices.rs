@@ -9,7 +9,7 @@
 
 use super::room::Room;
 use crate::storage::slices::{ScrubPosition, Scrubbed, Stats};
-use crate::storage::{SliceError, SliceStore};
+use crate::storage::{Cache, SliceError, SliceStore};
 use crate::unpoisoned::unpoisoned;
 use baton_core::limits::DISK_RESERVE;
 use baton_core::mount::{SliceFault, SlicePart};
@@ -104,24 +104,17 @@ impl OwnSlices {
         self.act(&self.reads, move |store, _| Ok(crc32c::crc32c(get_here(store, &part)?.data()))).await
     }
 
-    /// Stores a slice that a mount of this node has written.
-    pub(crate) async fn put(&self, id: SliceId, data: Summed) -> Result<(), SliceFault> {
-        self.act(&self.writes, move |store, room| put_here(store, room, id, &data)).await
-    }
-
-    /// Stores a replica for another node. Readers of a new file are mostly at its writer's node, so only that node keeps
-    /// the bytes in memory.
-    pub(crate) async fn put_for_peer(&self, id: SliceId, data: Summed) -> Result<(), SliceFault> {
-        self.act(&self.writes, move |store, room| put_here(store, room, id, &data).inspect(|()| store.uncache(id)))
-            .await
+    pub(crate) async fn put(&self, id: SliceId, data: Summed, cache: Cache) -> Result<(), SliceFault> {
+        let put = move |store: &SliceStore, room: &Room| {
+            refuse_if_full(room)?;
+            store.put(id, &data, cache).map_err(|error| fault_of(&error))
+        };
+        self.act(&self.writes, put).await
     }
 
     /// Stores a good replica, in the place of this node's old one if there is one.
     pub(crate) async fn replace(&self, id: SliceId, data: Summed) -> Result<(), SliceFault> {
-        let replace = move |store: &SliceStore, _: &Room| {
-            store.replace(id, &data).inspect(|()| store.uncache(id)).map_err(|error| fault_of(&error))
-        };
-        self.act(&self.writes, replace).await
+        self.act(&self.writes, move |store, _| store.replace(id, &data).map_err(|error| fault_of(&error))).await
     }
 
     /// Deletes slices. Waits for a permit without a time limit, because nobody would repeat the request.
@@ -199,11 +192,6 @@ fn refuse_if_full(room: &Room) -> Result<(), SliceFault> {
     if room.free().is_some_and(|free| free < DISK_RESERVE) { Err(SliceFault::Full) } else { Ok(()) }
 }
 
-fn put_here(store: &SliceStore, room: &Room, id: SliceId, data: &Summed) -> Result<(), SliceFault> {
-    refuse_if_full(room)?;
-    store.put(id, data).map_err(|error| fault_of(&error))
-}
-
 /// Reads a slice on this thread, however long that takes.
 fn get_here(store: &SliceStore, part: &SlicePart) -> Result<Summed, SliceFault> {
     store.get(part.id, part.at, part.len).map_err(|error| fault_of(&error))
@@ -264,7 +252,10 @@ mod tests {
             given_up.shutdown().await;
             assert_eq!(began.load(Ordering::SeqCst), READS_MAX);
             assert_eq!(read().await, Err(SliceFault::Unreachable), "no permit");
-            assert_eq!(own.put(SliceId { session: SessionId(1), number: 1 }, Summed::new("x".into())).await, Ok(()));
+            assert_eq!(
+                own.put(SliceId { session: SessionId(1), number: 1 }, Summed::new("x".into()), Cache::Keep).await,
+                Ok(())
+            );
             let_one_go.send(()).unwrap();
             let again = tokio::spawn(read());
             (0..READS_MAX).for_each(|_| let_one_go.send(()).unwrap());

@@ -3,6 +3,7 @@
 use super::{Later, Peers};
 use crate::disk::{OwnSlices, StateSlot};
 use crate::events::{Event, Events};
+use crate::storage::Cache;
 use crate::storage::state::snapshot::Part;
 use crate::unpoisoned::unpoisoned;
 use baton_core::mount::{SliceFault, SlicePart};
@@ -75,7 +76,7 @@ impl Peers for LocalPeers {
 
     fn put_slice(&self, to: NodeId, id: SliceId, data: Summed) -> Later<Result<(), SliceFault>> {
         let node = self.net.get(to);
-        Box::pin(async move { node.ok_or(SliceFault::Unreachable)?.own.put_for_peer(id, data).await })
+        Box::pin(async move { node.ok_or(SliceFault::Unreachable)?.own.put(id, data, Cache::Bypass).await })
     }
 
     fn get_slice(&self, from: NodeId, part: SlicePart) -> Later<Result<Summed, SliceFault>> {

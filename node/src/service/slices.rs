@@ -2,6 +2,7 @@ use super::door::{Caller, Role};
 use crate::activity::Meter;
 use crate::disk::OwnSlices;
 use crate::slices::Slices;
+use crate::storage::Cache;
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::NodeId;
 use baton_proto::v1::{self, slices_server};
@@ -41,7 +42,7 @@ impl slices_server::Slices for SlicesService {
         }
         // A request from another node never waits for this room, because two primaries could then wait for each other.
         let outcome = if replica_only {
-            self.own.put_for_peer(id, data).await.map(|()| vec![self.me])
+            self.own.put(id, data, Cache::Bypass).await.map(|()| vec![self.me])
         } else {
             let _room = self.room.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
             self.slices.put(id, data, file).await

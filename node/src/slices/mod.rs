@@ -19,7 +19,7 @@ mod verify;
 
 use crate::disk::OwnSlices;
 use crate::peers::Peers;
-use crate::storage::slices::Stats;
+use crate::storage::slices::{Cache, Stats};
 use crate::unpoisoned::unpoisoned;
 use baton_core::meta::{Fault, Key, Placement, Store, Value};
 use baton_core::mount::{SliceFault, SlicePart};
@@ -39,6 +39,8 @@ pub(crate) use verify::VerifiedReplica;
 
 /// The number of slices that are looked up together.
 const LOOK_STEP: usize = 1024;
+/// The size up to which a file's new slices stay in this node's page cache.
+const CACHED_FILE_MAX: u64 = 32 * 1024 * 1024;
 
 pub struct Slices {
     me: NodeId,
@@ -78,12 +80,21 @@ impl Slices {
         let room = |node| spaces.get(&node).map_or(0, |space| space.free);
         let rule = self.rule_for(file).map(|rule| with_room(&rule, &spaces));
         let asking = Asking::of(self.me, &members, rule.as_ref(), |node| self.replicas.is_slow(node), room);
-        let (mut have, full) = put::put(&self.replicas, id, data, asking, enough).await;
+        let (mut have, full) = put::put(&self.replicas, id, data, self.cache_for(file), asking, enough).await;
         if have.len() >= enough {
             have.sort_by_key(|node| (*node != self.me, *node));
             return Ok(have);
         }
         Err(if is_full(nodes.len(), full) { SliceFault::Full } else { SliceFault::Unreachable })
+    }
+
+    /// Chooses whether a file's new bytes stay in memory. Its next reader is usually at this node, but a large file would
+    /// push everything else out.
+    fn cache_for(&self, file: Option<Ino>) -> Cache {
+        match file.map(|file| self.reader.with_state(|state| state.get(&Key::Inode(file)))) {
+            Some(Ok(Some(Value::Inode(file)))) if file.size > CACHED_FILE_MAX => Cache::Bypass,
+            _ => Cache::Keep,
+        }
     }
 
     /// Returns the placement rule for a file's new bytes. If the rule cannot be read now, the bytes are placed as

@@ -1,6 +1,7 @@
 //! Sends a slice to the nodes that are to store it.
 
 use super::replicas::{Replicas, Storing};
+use crate::storage::Cache;
 use baton_core::mount::SliceFault;
 use baton_core::replicas::Asking;
 use baton_core::types::{NodeId, SliceId};
@@ -22,11 +23,12 @@ pub(super) async fn put(
     replicas: &Replicas,
     id: SliceId,
     data: Summed,
+    cache: Cache,
     Asking { order, at_once }: Asking,
     enough: usize,
 ) -> (Vec<NodeId>, usize) {
     let mut putting =
-        Putting { replicas, id, data, spare: order.into_iter(), waiting: Vec::new(), storing: Storing::new() };
+        Putting { replicas, id, data, cache, spare: order.into_iter(), waiting: Vec::new(), storing: Storing::new() };
     (0..at_once).for_each(|_| putting.ask_next());
     let (mut have, mut full) = (Vec::new(), 0);
     loop {
@@ -60,6 +62,7 @@ struct Putting<'r> {
     replicas: &'r Replicas,
     id: SliceId,
     data: Summed,
+    cache: Cache,
     /// Nodes that can still be asked.
     spare: std::vec::IntoIter<NodeId>,
     waiting: Vec<NodeId>,
@@ -70,7 +73,7 @@ impl Putting<'_> {
     fn ask_next(&mut self) {
         let Some(to) = self.spare.next() else { return };
         self.waiting.push(to);
-        self.replicas.put(to, self.id, self.data.clone(), &mut self.storing);
+        self.replicas.put(to, self.id, self.data.clone(), self.cache, &mut self.storing);
     }
 
     /// Returns the next answer, or `None` if no request is under way.

@@ -2,6 +2,7 @@
 
 use crate::disk::{OWN_PATIENCE, OwnSlices, SULK};
 use crate::peers::Peers;
+use crate::storage::Cache;
 use crate::unpoisoned::unpoisoned;
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::{NodeId, SliceId};
@@ -44,11 +45,11 @@ impl Replicas {
         self.fetched.load(Ordering::Relaxed)
     }
 
-    /// Asks a node to store a slice.
-    pub(super) fn put(&self, to: NodeId, id: SliceId, data: Summed, storing: &mut Storing) {
+    /// Asks a node to store a slice. `cache` is for this node: the others cache no long slices.
+    pub(super) fn put(&self, to: NodeId, id: SliceId, data: Summed, cache: Cache, storing: &mut Storing) {
         if to == self.me {
             let own = self.own.clone();
-            storing.spawn_on(async move { (to, own.put(id, data).await) }, &self.bulk);
+            storing.spawn_on(async move { (to, own.put(id, data, cache).await) }, &self.bulk);
         } else {
             let put = self.peers.put_slice(to, id, data);
             storing.spawn_on(async move { (to, put.await) }, &self.bulk);

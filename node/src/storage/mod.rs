@@ -24,7 +24,7 @@ pub use error::StorageError;
 pub(crate) use folder::space_of;
 pub use folder::{ClaimedFolder, DataFolder, FolderError};
 pub use raft_log::{LogWrite, RaftLog, Recovered};
-pub use slices::{SliceError, SliceStore};
+pub use slices::{Cache, SliceError, SliceStore};
 pub use state::State;
 
 /// A position in the Raft log.

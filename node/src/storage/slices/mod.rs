@@ -19,6 +19,8 @@
 //!   them off. A crash can also undo a delete. If a slice has two records, the later one counts, because it replaced
 //!   the other.
 
+mod buffers;
+mod direct;
 mod error;
 mod files;
 mod index;
@@ -27,22 +29,26 @@ mod read;
 mod record;
 mod scan;
 mod scrub;
+mod segment;
 mod tail;
 
 use crate::unpoisoned::unpoisoned;
 use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
 use baton_proto::Summed;
+use buffers::Buffers;
+pub use direct::Cache;
+use direct::{DIRECT_MIN, Recent};
 pub use error::{Part, SliceError};
-use files::{Files, drop_pages, if_readable, punch};
+use files::{Files, if_readable, punch};
 use index::Index;
 pub use index::Stats;
 use location::Location;
 use read::read_record;
 pub use scan::{DamagedRange, OpenReport};
 pub use scrub::{ScrubPosition, Scrubbed};
+use segment::Unwritten;
 use std::collections::BTreeSet;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, RwLock, RwLockWriteGuard};
 use tail::Tail;
@@ -50,14 +56,14 @@ use tail::Tail;
 /// The size of a segment file: large enough that a full disk has few files, small enough that the newest file can be
 /// checked at every start.
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-/// The shortest slice that [`SliceStore::uncache`] drops.
-const UNCACHED_MIN: u32 = 512 * 1024;
 
 pub struct SliceStore {
     files: Arc<Files>,
     index: RwLock<Index>,
     /// Slices that have turned out to be damaged since the start.
     damaged: Mutex<BTreeSet<SliceId>>,
+    recent: Mutex<Recent>,
+    buffers: Buffers,
     tail: Tail,
 }
 
@@ -72,16 +78,18 @@ impl SliceStore {
         let files = Arc::new(Files::new(dir));
         let scan::Found { index, live, end, report, .. } = scan::folder(&files)?;
         let tail = Tail::new(files.clone(), segment_bytes, live, end).map_err(SliceError::io("open", dir))?;
-        Ok((SliceStore { files, index: RwLock::new(index), damaged: Mutex::default(), tail }, report))
+        let buffers = Buffers::new(direct::READS_MAX).map_err(SliceError::io("reserve memory for", dir))?;
+        let (damaged, recent) = Default::default();
+        Ok((SliceStore { files, index: RwLock::new(index), damaged, recent, buffers, tail }, report))
     }
 
     /// Stores a slice, and returns when it is on the disk. Does nothing if the slice is already here with the
     /// same bytes.
-    pub fn put(&self, id: SliceId, data: &Summed) -> Result<(), SliceError> {
+    pub fn put(&self, id: SliceId, data: &Summed, cache: Cache) -> Result<(), SliceError> {
         if self.contains(id) {
             return self.must_be(id, data);
         }
-        let location = self.write(id, data)?;
+        let location = self.write(id, data, cache)?;
         let mut index = self.lock_index();
         if !index.contains_key(&id) {
             index.insert(id, location);
@@ -104,7 +112,7 @@ impl SliceStore {
     /// Stores a slice in the place of the replica that is here, if there is one. The old replica is removed when the
     /// new one is on the disk.
     pub fn replace(&self, id: SliceId, data: &Summed) -> Result<(), SliceError> {
-        let location = self.write(id, data)?;
+        let location = self.write(id, data, Cache::Bypass)?;
         let before = self.lock_index().insert(id, location);
         unpoisoned(self.damaged.lock()).remove(&id);
         if let Some(before) = before {
@@ -114,7 +122,7 @@ impl SliceStore {
     }
 
     /// Writes a record that is in no index yet. Returns when it is on the disk.
-    fn write(&self, id: SliceId, data: &Summed) -> Result<Location, SliceError> {
+    fn write(&self, id: SliceId, data: &Summed, cache: Cache) -> Result<Location, SliceError> {
         let bytes = data.data();
         if bytes.is_empty() || bytes.len() > SLICE_MAX {
             return Err(SliceError::Length { id, len: bytes.len() });
@@ -122,20 +130,11 @@ impl SliceStore {
         if !data.is_whole() {
             return Err(SliceError::Changed { id });
         }
-        let spot = self.tail.reserve(bytes.len() as u32)?;
-        let location = spot.location;
-        let header = record::encode(id, location, data.sums());
-        // The header is written last: without it there is no record.
-        let written = spot
-            .file
-            .write_all_at(bytes, location.offset() + record::data_start(location.len))
-            .and_then(|()| spot.file.write_all_at(&header, location.offset()));
-        if let Err(error) = written {
-            self.tail.abandon(&spot);
-            return Err(SliceError::io("write to", &self.files.path(location.segment))(error));
+        let is_long = bytes.len() >= DIRECT_MIN as usize;
+        if is_long && cache == Cache::Keep {
+            unpoisoned(self.recent.lock()).note(id);
         }
-        self.tail.commit()?;
-        Ok(location)
+        self.tail.append(Unwritten { id, data: data.clone(), is_direct: is_long && cache == Cache::Bypass })
     }
 
     /// Returns `len` bytes of a slice, from `at` on.
@@ -143,6 +142,13 @@ impl SliceStore {
         let location = self.location(id).ok_or(SliceError::Missing { id })?;
         if at.checked_add(len).is_none_or(|end| end > location.len) {
             return Err(SliceError::OutOfRange { id, at, len, has: location.len });
+        }
+        if len >= DIRECT_MIN
+            && len == location.len
+            && unpoisoned(self.recent.lock()).note(id)
+            && let Some(whole) = direct::read(&self.files.path(location.segment), id, location, &self.buffers)
+        {
+            return Ok(whole);
         }
         let read = self.files.get(location.segment).and_then(|file| read_record(&file, id, location, at, len));
         match if_readable(read).map(|read| read.unwrap_or(Err(Part::Sector))) {
@@ -154,15 +160,6 @@ impl SliceStore {
                 Err(SliceError::Damaged { id, part, path: self.files.path(location.segment) })
             }
             Err(error) => Err(SliceError::io("read", &self.files.path(location.segment))(error)),
-        }
-    }
-
-    /// Drops a long slice from the page cache, so that it pushes nothing else out. The next slice then gets the same
-    /// pages, which costs the kernel less than new ones. A short slice is not worth the call.
-    pub fn uncache(&self, id: SliceId) {
-        let Some(location) = self.location(id).filter(|location| location.len >= UNCACHED_MIN) else { return };
-        if let Ok(file) = self.files.get(location.segment) {
-            drop_pages(&file, location.offset(), record::room(location.len));
         }
     }
 

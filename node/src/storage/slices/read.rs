@@ -3,7 +3,7 @@
 use super::error::Part;
 use super::files::read_up_to;
 use super::location::Location;
-use super::record::{self, BLOCK, Found, HEADER_MAX, Header};
+use super::record::{self, BLOCK, HEADER_MAX, Header};
 use baton_core::types::SliceId;
 use baton_proto::Summed;
 use bytes::Bytes;
@@ -19,11 +19,9 @@ pub(super) fn read_record(
     at: u32,
     len: u32,
 ) -> io::Result<Result<Summed, Part>> {
-    let header =
-        match record::decode(&read_up_to(file, HEADER_MAX, location.offset())?, location.segment, location.offset()) {
-            Found::Record(header) if header.id == id && header.len == location.len => header,
-            _ => return Ok(Err(Part::Header)),
-        };
+    let Some(header) = record::header_of(id, location, &read_up_to(file, HEADER_MAX, location.offset())?) else {
+        return Ok(Err(Part::Header));
+    };
     if len == 0 {
         return Ok(Ok(Summed::new(Bytes::new())));
     }

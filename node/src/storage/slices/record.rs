@@ -75,6 +75,12 @@ pub(super) fn decode(bytes: &[u8], segment: u32, offset: u64) -> Found {
     }
 }
 
+/// Decodes the header at the start of these bytes, if it is that of this slice.
+pub(super) fn header_of(id: SliceId, location: Location, bytes: &[u8]) -> Option<Header> {
+    decode_header(bytes, location.segment, location.offset())
+        .filter(|header| (header.id, header.len) == (id, location.len))
+}
+
 fn decode_header(bytes: &[u8], segment: u32, offset: u64) -> Option<Header> {
     let word = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
     let long = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));

@@ -1,6 +1,7 @@
 //! Reads all slices back over time, so that damage is found while there are other replicas.
 
 use super::SliceStore;
+use super::direct;
 use super::error::SliceError;
 use super::files::drop_pages;
 use super::location::Location;
@@ -81,6 +82,9 @@ impl SliceStore {
 
     /// Whether a slice can be read back whole. A read error counts as damage.
     fn is_sound(&self, id: SliceId, location: Location) -> bool {
+        if direct::read(&self.files.path(location.segment), id, location, &self.buffers).is_some() {
+            return true;
+        }
         let read = self.files.get(location.segment).and_then(|file| {
             // The bytes have to come from the disk, and not from memory.
             drop_pages(&file, location.offset(), HEADER_MAX as u64 + record::room(location.len));

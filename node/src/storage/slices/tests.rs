@@ -3,6 +3,7 @@ use super::*;
 use baton_core::types::SessionId;
 use bytes::Bytes;
 use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use tempfile::TempDir;
 
@@ -75,7 +76,7 @@ fn any_range_of_a_slice_can_be_read_also_after_a_restart() {
         }
     };
     for (number, len) in lengths.into_iter().enumerate() {
-        store.put(id(number as u64), &summed(number as u64, len)).unwrap();
+        store.put(id(number as u64), &summed(number as u64, len), Cache::Bypass).unwrap();
     }
     check(&store);
     let stats = store.stats();
@@ -95,7 +96,10 @@ fn a_slice_has_bytes_but_not_too_many() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     for len in [0, SLICE_MAX + 1] {
-        assert!(matches!(store.put(id(1), &Summed::new(vec![1; len].into())), Err(SliceError::Length { .. })));
+        assert!(matches!(
+            store.put(id(1), &Summed::new(vec![1; len].into()), Cache::Bypass),
+            Err(SliceError::Length { .. })
+        ));
     }
     assert!(matches!(store.get(id(1), 0, 0), Err(SliceError::Missing { .. })));
 }
@@ -104,8 +108,8 @@ fn a_slice_has_bytes_but_not_too_many() {
 fn the_bytes_of_replaced_and_deleted_slices_do_not_count() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
-    store.put(id(1), &summed(1, 9000)).unwrap();
-    store.put(id(2), &summed(2, 500)).unwrap();
+    store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
+    store.put(id(2), &summed(2, 500), Cache::Bypass).unwrap();
     store.replace(id(1), &summed(1, 9000)).unwrap();
     assert_eq!(store.stats(), Stats { slices: 2, bytes: 9500 });
     [2, 2, 3].into_iter().for_each(|number| store.delete(id(number)));
@@ -116,9 +120,9 @@ fn the_bytes_of_replaced_and_deleted_slices_do_not_count() {
 fn storing_a_slice_again_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
-    store.put(id(1), &summed(1, 9000)).unwrap();
+    store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
     let end = fs::metadata(segment(dir.path(), 1)).unwrap().len();
-    store.put(id(1), &summed(1, 9000)).unwrap();
+    store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
     assert_eq!(fs::metadata(segment(dir.path(), 1)).unwrap().len(), end);
     assert_eq!(store.stats().slices, 1);
 }
@@ -134,7 +138,7 @@ fn many_threads_store_and_each_slice_is_whole() {
                 for round in 0..30 {
                     // Every slice is stored by two threads.
                     let number = thread / 2 * 100 + round;
-                    store.put(id(number), &summed(number, 1000 + 3000 * round as usize)).unwrap();
+                    store.put(id(number), &summed(number, 1000 + 3000 * round as usize), Cache::Bypass).unwrap();
                     assert_eq!(whole(store, id(number)).unwrap(), data(number, 1000 + 3000 * round as usize));
                 }
             });
@@ -155,7 +159,7 @@ fn deleted_slices_stay_away_and_empty_segments_go() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     for number in 0..40 {
-        store.put(id(number), &summed(number, 100_000)).unwrap();
+        store.put(id(number), &summed(number, 100_000), Cache::Bypass).unwrap();
     }
     let before = store.tail.segments();
     assert!(before > 3);
@@ -173,7 +177,7 @@ fn deleted_slices_stay_away_and_empty_segments_go() {
     let (store, report) = open(dir.path());
     assert_eq!((store.ids(), report.cut, report.damaged), (vec![id(0)], vec![], vec![]));
     assert_eq!(whole(&store, id(0)).unwrap(), data(0, 100_000));
-    store.put(id(7), &summed(70, 10)).unwrap();
+    store.put(id(7), &summed(70, 10), Cache::Bypass).unwrap();
     assert_eq!(whole(&store, id(7)).unwrap(), data(70, 10));
 }
 
@@ -182,7 +186,7 @@ fn reading_while_others_delete_never_answers_wrongly() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     for number in 0..60 {
-        store.put(id(number), &summed(number, 90_000)).unwrap();
+        store.put(id(number), &summed(number, 90_000), Cache::Bypass).unwrap();
     }
     std::thread::scope(|scope| {
         scope.spawn(|| (0..60).for_each(|number| store.delete(id(number))));
@@ -205,7 +209,7 @@ fn a_changed_bit_is_found_by_reading_and_by_scrubbing() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     for number in 0..6 {
-        store.put(id(number), &summed(number, 2 * BLOCK + 10)).unwrap();
+        store.put(id(number), &summed(number, 2 * BLOCK + 10), Cache::Bypass).unwrap();
     }
     let location = store.location(id(3)).unwrap();
     let start = location.offset() + record::data_start(location.len);
@@ -242,7 +246,7 @@ fn a_round_of_scrubbing_ends_though_slices_come_faster_than_it_reads() {
     let mut numbers = 0..;
     let step = |position: &ScrubPosition| {
         for number in numbers.by_ref().take(2) {
-            store.put(id(number), &summed(number, SMALL as usize / 4)).unwrap();
+            store.put(id(number), &summed(number, SMALL as usize / 4), Cache::Bypass).unwrap();
         }
         store.scrub(*position, 1).unwrap().next
     };
@@ -256,9 +260,9 @@ fn bytes_that_changed_on_the_way_are_not_stored() {
     let mut changed = data(1, 9000);
     changed[8000] ^= 8;
     let changed = Summed::with(changed.into(), summed(1, 9000).sums().to_vec()).unwrap();
-    assert!(matches!(store.put(id(1), &changed), Err(SliceError::Changed { .. })));
+    assert!(matches!(store.put(id(1), &changed, Cache::Bypass), Err(SliceError::Changed { .. })));
     assert!(!store.contains(id(1)));
-    store.put(id(1), &summed(1, 9000)).unwrap();
+    store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
     assert!(matches!(store.replace(id(1), &changed), Err(SliceError::Changed { .. })));
     assert_eq!(whole(&store, id(1)).unwrap(), data(1, 9000));
 }
@@ -269,14 +273,14 @@ fn a_replaced_slice_is_the_new_one_also_when_a_power_cut_undoes_the_removal_of_t
     for between in [0, 12] {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = open(dir.path());
-        store.put(id(1), &summed(1, 90_000)).unwrap();
+        store.put(id(1), &summed(1, 90_000), Cache::Bypass).unwrap();
         let location = store.location(id(1)).unwrap();
         let (path, at) = (segment(dir.path(), location.segment), location.offset() + record::data_start(location.len));
         flip(&path, at + 5_000);
         let damaged = fs::read(&path).unwrap()[location.offset() as usize..]
             [..record::data_start(location.len) as usize + 90_000]
             .to_vec();
-        (2..2 + between).for_each(|number| store.put(id(number), &summed(number, 100_000)).unwrap());
+        (2..2 + between).for_each(|number| store.put(id(number), &summed(number, 100_000), Cache::Bypass).unwrap());
         assert!(matches!(whole(&store, id(1)), Err(SliceError::Damaged { .. })));
         store.replace(id(1), &summed(1, 90_000)).unwrap();
         assert!(store.is_good(id(1)));
@@ -296,9 +300,9 @@ fn a_replaced_slice_is_the_new_one_also_when_a_power_cut_undoes_the_removal_of_t
 fn a_segment_in_which_only_a_replaced_slice_came_back_goes() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
-    store.put(id(1), &summed(1, SMALL as usize - 9000)).unwrap();
+    store.put(id(1), &summed(1, SMALL as usize - 9000), Cache::Bypass).unwrap();
     let first = fs::read(segment(dir.path(), 1)).unwrap();
-    store.put(id(2), &summed(2, 100_000)).unwrap();
+    store.put(id(2), &summed(2, 100_000), Cache::Bypass).unwrap();
     store.replace(id(1), &summed(1, SMALL as usize - 9000)).unwrap();
     assert!(!segment(dir.path(), 1).exists());
     drop(store);
@@ -314,7 +318,7 @@ fn a_damaged_header_in_an_older_segment_costs_one_slice_and_is_told() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     for number in 0..30 {
-        store.put(id(number), &summed(number, 100_000)).unwrap();
+        store.put(id(number), &summed(number, 100_000), Cache::Bypass).unwrap();
     }
     let location = store.location(id(2)).unwrap();
     drop(store);
@@ -334,8 +338,8 @@ fn a_damaged_header_in_an_older_segment_costs_one_slice_and_is_told() {
 fn a_tail_torn_anywhere_is_cut_and_written_over() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
-    store.put(id(1), &summed(1, 5000)).unwrap();
-    store.put(id(2), &summed(2, 300)).unwrap();
+    store.put(id(1), &summed(1, 5000), Cache::Bypass).unwrap();
+    store.put(id(2), &summed(2, 300), Cache::Bypass).unwrap();
     let location = store.location(id(2)).unwrap();
     let bytes = fs::read(segment(dir.path(), 1)).unwrap();
     let end = location.offset() + record::data_start(location.len) + 300;
@@ -350,7 +354,7 @@ fn a_tail_torn_anywhere_is_cut_and_written_over() {
             let (store, report) = open(torn.path());
             assert_eq!((store.ids(), report.damaged), (vec![id(1)], vec![]), "cut at {cut}");
             assert_eq!(whole(&store, id(1)).unwrap(), data(1, 5000));
-            store.put(id(3), &summed(3, 700)).unwrap();
+            store.put(id(3), &summed(3, 700), Cache::Bypass).unwrap();
             assert_eq!(store.location(id(3)).unwrap(), Location { len: 700, ..location });
             drop(store);
             let (store, report) = open(torn.path());
@@ -365,7 +369,7 @@ fn a_hole_in_the_newest_segment_costs_only_what_stood_there() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     for number in 0..4 {
-        store.put(id(number), &summed(number, 50_000)).unwrap();
+        store.put(id(number), &summed(number, 50_000), Cache::Bypass).unwrap();
     }
     let location = store.location(id(2)).unwrap();
     drop(store);
@@ -383,14 +387,14 @@ fn a_hole_in_the_newest_segment_costs_only_what_stood_there() {
 fn a_copy_of_a_segment_stored_as_a_slice_is_not_taken_for_records() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
-    store.put(id(1), &summed(1, 5000)).unwrap();
+    store.put(id(1), &summed(1, 5000), Cache::Bypass).unwrap();
     let bytes = fs::read(segment(dir.path(), 1)).unwrap();
     store.delete(id(1));
     // Shifted, so that its headers stand where records begin.
     let shift = 4096 - record::data_start(20_000) as usize;
     let mut copy = vec![9; shift];
     copy.extend(&bytes[..20_000 - shift]);
-    store.put(id(2), &Summed::new(copy.into())).unwrap();
+    store.put(id(2), &Summed::new(copy.into()), Cache::Bypass).unwrap();
     let location = store.location(id(2)).unwrap();
     drop(store);
     flip(&segment(dir.path(), 1), location.offset() + 1);
@@ -398,36 +402,95 @@ fn a_copy_of_a_segment_stored_as_a_slice_is_not_taken_for_records() {
     assert_eq!(store.ids(), []);
 }
 
-#[test]
-fn a_full_disk_leaves_the_segment_as_it_was() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, _) = open(dir.path());
-    store.put(id(1), &summed(1, 5000)).unwrap();
-    // Does the same as a writer whose write fails.
-    let spot = store.tail.reserve(200_000).unwrap();
-    spot.file.write_all_at(&data(2, 100_000), spot.location.offset() + 100).unwrap();
-    store.tail.abandon(&spot);
-    assert!(matches!(SliceError::io("write to", dir.path())(rustix::io::Errno::NOSPC.into()), SliceError::Full { .. }));
-    store.put(id(3), &summed(3, 6000)).unwrap();
-    assert_eq!(store.location(id(3)).unwrap().page, spot.location.page);
-    drop(store);
-    let (store, report) = open(dir.path());
-    assert_eq!((report.slices, report.cut, report.damaged), (2, vec![], vec![]));
-    assert_eq!(whole(&store, id(3)).unwrap(), data(3, 6000));
+/// Returns a folder on a disk. The temporary folder may lie in memory, and the build folder does not.
+fn on_a_disk() -> TempDir {
+    tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap()
 }
 
+const LONG: usize = DIRECT_MIN as usize;
+
 #[test]
-fn an_uncached_slice_is_read_from_the_disk() {
-    // The temporary folder may lie in memory, and the build folder does not.
-    let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
-    let (store, _) = open(dir.path());
-    let read_from_disk = || -> u64 {
+fn a_long_slice_is_cached_if_its_writer_wants_that_or_from_its_second_read_on() {
+    let read_from_disk = || -> usize {
         let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
         counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
     };
-    store.put(id(1), &summed(1, UNCACHED_MIN as usize)).unwrap();
-    store.uncache(id(1));
-    let before = read_from_disk();
-    assert_eq!(whole(&store, id(1)).unwrap(), data(1, UNCACHED_MIN as usize));
-    assert!(read_from_disk() - before >= u64::from(UNCACHED_MIN / 2));
+    let reads_use_disk = |cache| {
+        let dir = on_a_disk();
+        let (store, _) = open(dir.path());
+        store.put(id(1), &summed(1, LONG), cache).unwrap();
+        [(); 3].map(|()| {
+            let before = read_from_disk();
+            assert!(whole(&store, id(1)).unwrap() == data(1, LONG));
+            read_from_disk() - before >= LONG / 2
+        })
+    };
+    // The kernel may drop any page at any time.
+    assert!((0..3).any(|_| reads_use_disk(Cache::Bypass) == [true, true, false]));
+    assert!((0..3).any(|_| reads_use_disk(Cache::Keep) == [false; 3]));
+}
+
+#[test]
+fn direct_and_cached_records_of_many_threads_do_not_disturb_each_other() {
+    let dir = on_a_disk();
+    let (store, _) = SliceStore::open_with_segments_of(dir.path(), 16 * SMALL).unwrap();
+    let len = |number: u64| [100, LONG + 1, 70_000, 4 * LONG - 9, LONG][number as usize % 5];
+    let is_right = |store: &SliceStore, number| {
+        // The second read goes through the page cache, which reads ahead into the records that are being written.
+        (0..2).all(|_| whole(store, id(number)).unwrap() == data(number, len(number)))
+    };
+    std::thread::scope(|scope| {
+        for thread in 0..16 {
+            let store = &store;
+            scope.spawn(move || {
+                for number in (thread..160).step_by(16) {
+                    let cache = if number % 3 == 0 { Cache::Keep } else { Cache::Bypass };
+                    store.put(id(number), &summed(number, len(number)), cache).unwrap();
+                    assert!(is_right(store, number));
+                    if number % 4 == 0 {
+                        store.delete(id(number));
+                    }
+                }
+            });
+        }
+    });
+    assert_eq!(store.scrub(ScrubPosition::default(), u64::MAX).unwrap().damaged, []);
+    drop(store);
+    let (store, report) = open(dir.path());
+    assert_eq!((report.slices, report.cut, report.damaged), (120, vec![], vec![]));
+    assert!(store.ids().iter().all(|id| is_right(&store, id.number)));
+}
+
+#[test]
+fn readers_that_keep_their_bytes_hold_up_no_others() {
+    let (dir, numbers) = (on_a_disk(), 0..direct::READS_MAX as u64 + 2);
+    let (store, _) = open(dir.path());
+    numbers.clone().for_each(|number| store.put(id(number), &summed(number, LONG), Cache::Bypass).unwrap());
+    let kept = Vec::from_iter(numbers.clone().map(|number| whole(&store, id(number)).unwrap()));
+    assert!(store.buffers.take().is_none());
+    assert!(numbers.zip(kept).all(|(number, bytes)| bytes == data(number, LONG)));
+    assert!(store.buffers.take().is_some());
+}
+
+#[test]
+fn a_record_that_was_cut_off_is_not_completed_from_an_old_buffer() {
+    let dir = on_a_disk();
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, LONG), Cache::Bypass).unwrap();
+    let damaged = || store.scrub(ScrubPosition::default(), u64::MAX).unwrap().damaged;
+    assert_eq!(damaged(), []);
+    File::options().write(true).open(segment(dir.path(), 1)).unwrap().set_len(8_192).unwrap();
+    assert_eq!(damaged(), [id(1)]);
+}
+
+#[test]
+fn slices_are_written_though_direct_io_fails() {
+    let dir = on_a_disk();
+    let mut segment = segment::Segment::new(1, Files::new(dir.path()).create(1).unwrap(), 0);
+    let slices = [1, 2].map(|number| Unwritten { id: id(number), data: summed(number, LONG), is_direct: true });
+    let written = segment.append(&slices, "/dev/full".as_ref(), &Buffers::new(1).unwrap());
+    assert_eq!(Vec::from_iter(written.into_iter().map(|at| at.unwrap().offset())), [0, slices[0].room()]);
+    segment.sync().unwrap();
+    let (store, _) = open(dir.path());
+    assert!([1, 2].into_iter().all(|number| whole(&store, id(number)).unwrap() == data(number, LONG)));
 }

@@ -1,7 +1,7 @@
 //! Disks without room.
 
 use baton_core::types::{SessionId, SliceId};
-use baton_node::storage::{LogWrite, RaftLog, SliceError, SliceStore};
+use baton_node::storage::{Cache, LogWrite, RaftLog, SliceError, SliceStore};
 use baton_proto::Summed;
 use baton_tests::harness::load::{assert_kept, longest_gap, under_load};
 use baton_tests::harness::{
@@ -267,6 +267,24 @@ fn an_entry_whose_sync_has_failed_is_not_in_the_log_after_a_restart() {
     assert_eq!((found.last_index(), found.has_lost_writes), (1, false));
 }
 
+#[test]
+fn a_slice_that_does_not_fit_leaves_its_segment_as_it_was() {
+    let id = |number| SliceId { session: SessionId(1), number };
+    let data = |number, len| Summed::new(random(number, len).into());
+    for cache in [Cache::Keep, Cache::Bypass] {
+        let Some(disk) = SmallDisk::new(2) else { return };
+        let (store, _) = SliceStore::open(disk.path()).unwrap();
+        store.put(id(1), &data(1, 500_000), cache).unwrap();
+        assert!(matches!(store.put(id(2), &data(2, 3 << 20), cache), Err(SliceError::Full { .. })));
+        store.put(id(3), &data(3, 1 << 20), cache).unwrap();
+        drop(store);
+        let (store, report) = SliceStore::open(disk.path()).unwrap();
+        assert_eq!((report.slices, report.cut, report.damaged), (2, vec![], vec![]));
+        assert!(store.get(id(3), 0, 1 << 20).unwrap() == data(3, 1 << 20));
+        assert_eq!(sh(disk.path(), "find -size +2M"), "", "the room was used again");
+    }
+}
+
 /// The mount sends the slice again, and a store that has it would acknowledge it at once.
 #[test]
 fn a_slice_whose_sync_has_failed_is_not_in_the_store_after_a_restart() {
@@ -274,8 +292,8 @@ fn a_slice_whose_sync_has_failed_is_not_in_the_store_after_a_restart() {
     let id = |number| SliceId { session: SessionId(1), number };
     let data = |number| Summed::new(random(number, 50_000).into());
     let (store, _) = SliceStore::open(disk.path()).unwrap();
-    store.put(id(1), &data(1)).unwrap();
-    disk.while_full(move || store.put(id(2), &data(2)).unwrap_err());
+    store.put(id(1), &data(1), Cache::Bypass).unwrap();
+    disk.while_full(move || store.put(id(2), &data(2), Cache::Bypass).unwrap_err());
     assert_eq!(SliceStore::open(disk.path()).unwrap().0.ids(), [id(1)]);
 }
 
@@ -286,13 +304,13 @@ fn slices_beside_a_range_that_cannot_be_read_are_served_after_a_restart() {
     let id = |number| SliceId { session: SessionId(1), number };
     let data = |number| Summed::new(random(number, 1 << 20).into());
     let (store, _) = SliceStore::open(disk.path()).unwrap();
-    store.put(id(1), &data(1)).unwrap();
-    disk.while_full(move || store.put(id(2), &data(2)).unwrap_err());
+    store.put(id(1), &data(1), Cache::Bypass).unwrap();
+    disk.while_full(move || store.put(id(2), &data(2), Cache::Bypass).unwrap_err());
     // The range is in the newest segment at first, and then in an older one.
     for number in [3, 4] {
         let (store, report) = SliceStore::open(disk.path()).unwrap();
         assert!(!store.contains(id(2)) && !report.damaged.is_empty(), "{report:?}");
-        store.put(id(number), &data(number)).unwrap();
+        store.put(id(number), &data(number), Cache::Bypass).unwrap();
         for number in [1, 3] {
             assert!(store.get(id(number), 0, 1 << 20).unwrap() == data(number));
         }
@@ -303,8 +321,7 @@ fn slices_beside_a_range_that_cannot_be_read_are_served_after_a_restart() {
 fn a_slice_that_the_disk_cannot_read_counts_as_damaged() {
     let Some(disk) = ThinDisk::new() else { return };
     let (store, id) = (SliceStore::open(disk.path()).unwrap().0, SliceId { session: SessionId(1), number: 1 });
-    store.put(id, &Summed::new(random(1, 1 << 20).into())).unwrap();
-    store.uncache(id);
+    store.put(id, &Summed::new(random(1, 1 << 20).into()), Cache::Bypass).unwrap();
     disk.lose_blocks();
     assert!(matches!(store.get(id, 0, 5), Err(SliceError::Damaged { .. })));
     assert!(!store.is_good(id));
