@@ -55,8 +55,6 @@ impl<T: Message + 'static> Encoder for OneWay<T> {
 
     fn encode(&mut self, message: T, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
         if has_own_sums::<T>() {
-            // Otherwise the fields after the data would make the buffer grow, and the data be copied once more.
-            into.reserve(message.encoded_len());
             return message.encode(into).map_err(|error| Status::internal(error.to_string()));
         }
         let bytes = message.encode_to_vec();

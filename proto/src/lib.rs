@@ -25,6 +25,7 @@
 
 mod access;
 mod answer;
+mod attachment;
 mod bad;
 mod changes;
 mod codec;
@@ -39,15 +40,18 @@ mod peer;
 mod raft;
 mod session;
 mod slices;
+mod slices_client;
 mod summed;
 mod types;
 
 pub use access::{MEBIBYTES_MIN, QUOTA_MAX, Standing};
+pub use attachment::{attach_data, detach_data};
 pub use bad::{BadMessage, Why};
 pub use changes::WatchRequest;
 pub use peer::{PeerFrame, PeerHello, PeerRefusal, Refusal, SnapshotRequest};
 pub use session::in_messages;
 pub use slices::{GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem};
+pub use slices_client::SlicesClient;
 pub use summed::{BLOCK, Summed, sums};
 pub use types::services;
 

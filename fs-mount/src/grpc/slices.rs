@@ -4,9 +4,8 @@ use super::prefetched::{Claim, Prefetched};
 use crate::link::{OnParts, OnPlaced};
 use crate::poison::unpoisoned;
 use baton_core::mount::{SliceFault, SlicePart};
-use baton_core::types::{Ino, NodeId, SliceId};
-use baton_proto::v1::slices_client::SlicesClient;
-use baton_proto::{GetSlice, Placed, PutSlice, SLICE_MESSAGE_MAX, SliceBytes, Summed, v1};
+use baton_core::types::{Ino, SliceId};
+use baton_proto::{GetSlice, PutSlice, SlicesClient, Summed};
 use bytes::Bytes;
 use moka::sync::Cache;
 use std::sync::{Arc, Mutex};
@@ -61,7 +60,8 @@ impl Slices {
         let (bulk, puts) = (self.bulk.clone(), self.puts.clone());
         self.runtime.spawn(async move {
             let _room = puts.acquire_owned().await;
-            done(put(bulk.client(), PutSlice { id, data: Summed::new(data), replica_only: false, file }).await);
+            let Some(client) = bulk.client() else { return done(Err(SliceFault::Unreachable)) };
+            done(client.put(PutSlice { id, data: Summed::new(data), replica_only: false, file }).await);
         });
     }
 
@@ -99,29 +99,14 @@ impl Bulk {
         *unpoisoned(self.0.lock()) = Some(channel);
     }
 
-    fn client(&self) -> Option<SlicesClient<Channel>> {
-        let channel = unpoisoned(self.0.lock()).clone()?;
-        Some(
-            SlicesClient::new(channel)
-                .max_decoding_message_size(SLICE_MESSAGE_MAX)
-                .max_encoding_message_size(SLICE_MESSAGE_MAX),
-        )
-    }
-}
-
-async fn put(client: Option<SlicesClient<Channel>>, put: PutSlice) -> Result<Vec<NodeId>, SliceFault> {
-    let mut client = client.ok_or(SliceFault::Unreachable)?;
-    let placed = client.put(v1::PutSlice::from(put)).await.map_err(|_| SliceFault::Unreachable)?;
-    match Placed::try_from(placed.into_inner()) {
-        Ok(Ok(nodes)) => Ok(nodes),
-        Ok(Err(failure)) => Err(failure.problem.into()),
-        Err(_) => Err(SliceFault::Unreachable),
+    fn client(&self) -> Option<SlicesClient> {
+        unpoisoned(self.0.lock()).clone().map(SlicesClient::new)
     }
 }
 
 /// Gets all parts at once, each on its own stream.
 async fn get_all(
-    client: Option<SlicesClient<Channel>>,
+    client: Option<SlicesClient>,
     cache: Cache<PartKey, Bytes>,
     parts: Vec<Wanted>,
 ) -> Result<Vec<Bytes>, SliceFault> {
@@ -140,11 +125,7 @@ async fn get_all(
     Ok(got)
 }
 
-async fn get(
-    client: SlicesClient<Channel>,
-    cache: Cache<PartKey, Bytes>,
-    (claim, part): Wanted,
-) -> Result<Bytes, SliceFault> {
+async fn get(client: SlicesClient, cache: Cache<PartKey, Bytes>, (claim, part): Wanted) -> Result<Bytes, SliceFault> {
     let key = key(&part);
     let known = match claim {
         Some(claim) => claim.wait().await,
@@ -156,20 +137,13 @@ async fn get(
     }
 }
 
-async fn fetch(mut client: SlicesClient<Channel>, part: SlicePart) -> Result<Bytes, SliceFault> {
-    let get = GetSlice { id: part.id, at: part.at, len: part.len, nodes: part.nodes };
-    let got = client.get(v1::GetSlice::from(get)).await.map_err(|_| SliceFault::Unreachable)?;
-    match SliceBytes::try_from(got.into_inner()) {
-        Ok(Ok(got)) if got.data().len() == part.len as usize => {
-            if !got.is_whole() {
-                tracing::warn!(slice = %part.id, "bytes changed on their way from the node: they are asked for again");
-                return Err(SliceFault::Unreachable);
-            }
-            let data = got.into_data();
-            // The bytes are a part of their receive buffer, and keep the whole buffer in memory.
-            Ok(if data.len() < RECEIVED_WITH { Bytes::copy_from_slice(&data) } else { data })
-        }
-        Ok(Err(failure)) => Err(failure.problem.into()),
-        Ok(Ok(_)) | Err(_) => Err(SliceFault::Unreachable),
+async fn fetch(client: SlicesClient, part: SlicePart) -> Result<Bytes, SliceFault> {
+    let got = client.get(GetSlice { id: part.id, at: part.at, len: part.len, nodes: part.nodes }).await?;
+    if !got.is_whole() {
+        tracing::warn!(slice = %part.id, "bytes changed on their way from the node: they are asked for again");
+        return Err(SliceFault::Unreachable);
     }
+    let data = got.into_data();
+    // The bytes are a part of their receive buffer, and keep the whole buffer in memory.
+    Ok(if data.len() < RECEIVED_WITH { Bytes::copy_from_slice(&data) } else { data })
 }

@@ -6,7 +6,7 @@ use crate::storage::Cache;
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::NodeId;
 use baton_proto::v1::{self, slices_server};
-use baton_proto::{GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem};
+use baton_proto::{GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem, detach_data};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -69,7 +69,7 @@ impl slices_server::Slices for SlicesService {
             self.meter.read(len);
         }
         let got: SliceBytes = self.slices.get(SlicePart { id, at, len, nodes }).await.map_err(failure);
-        Ok(Response::new(got.into()))
+        Ok(detach_data(got.into()))
     }
 }
 

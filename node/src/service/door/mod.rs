@@ -21,6 +21,7 @@ pub(super) use caller::{Caller, Role};
 pub(super) use porter::Porter;
 pub(super) use quota::Quota;
 
+use baton_proto::attach_data;
 use http_body_util::BodyExt;
 use std::convert::Infallible;
 use std::task::{Context, Poll};
@@ -47,7 +48,7 @@ impl Service<Request<Body>> for Door {
         Box::pin(async move {
             let permit = match async { rules::let_in(&caller?, method.path()).await }.await {
                 Ok(Some(permit)) => permit,
-                Ok(None) => return routes.call(request).await,
+                Ok(None) => return routes.call(request).await.map(attach_data),
                 Err(refusal) => return Ok(refusal.into_http()),
             };
             // The request is under way until its answer has been sent, so the answer's body holds the permit.
@@ -55,7 +56,7 @@ impl Service<Request<Body>> for Door {
                 let _held = &permit;
                 error
             };
-            Ok(routes.call(request).await?.map(|body| Body::new(body.map_err(holding))))
+            Ok(attach_data(routes.call(request).await?).map(|body| Body::new(body.map_err(holding))))
         })
     }
 }
