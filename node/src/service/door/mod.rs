@@ -22,8 +22,10 @@ pub(super) use porter::Porter;
 pub(super) use quota::Quota;
 
 use baton_proto::attach_data;
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
@@ -51,12 +53,41 @@ impl Service<Request<Body>> for Door {
                 Ok(None) => return routes.call(request).await.map(attach_data),
                 Err(refusal) => return Ok(refusal.into_http()),
             };
-            // The request is under way until its answer has been sent, so the answer's body holds the permit.
-            let holding = move |error| {
-                let _held = &permit;
-                error
-            };
-            Ok(attach_data(routes.call(request).await?).map(|body| Body::new(body.map_err(holding))))
+            Ok(attach_data(routes.call(request).await?).map(|body| holding(body, permit)))
         })
+    }
+}
+
+/// Has an answer hold its request's permit until it has been sent. The connection drops a body as soon as it has queued
+/// the last frame, so each frame holds the permit too.
+fn holding(body: Body, permit: impl Send + Sync + 'static) -> Body {
+    let permit = Arc::new(permit);
+    Body::new(
+        body.map_frame(move |frame| frame.map_data(|data| Bytes::from_owner(Queued { data, _permit: permit.clone() }))),
+    )
+}
+
+struct Queued<P> {
+    data: Bytes,
+    _permit: Arc<P>,
+}
+
+impl<P> AsRef<[u8]> for Queued<P> {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn bytes_that_wait_in_a_connection_keep_their_permit() {
+        let permit = Arc::new(());
+        let queued = holding(Body::new(String::from("unread")), permit.clone()).frame().await;
+        assert_eq!(Arc::strong_count(&permit), 2);
+        drop(queued);
+        assert_eq!(Arc::strong_count(&permit), 1);
     }
 }
