@@ -95,7 +95,7 @@ impl Runner {
                 self.hand_lead_over().await;
                 break end;
             }
-            if let Err(stopped) = self.step(inputs) {
+            if let Err(stopped) = self.step(inputs).await {
                 break Err(stopped);
             }
             if self.events.is_empty() && !self.machine.is_behind() {
@@ -113,7 +113,7 @@ impl Runner {
     /// they miss this one.
     async fn hand_lead_over(&mut self) {
         const ON_ITS_WAY: Duration = Duration::from_millis(30);
-        if self.machine.leads() && self.step(vec![Input::StepDown]).is_ok() {
+        if self.machine.leads() && self.step(vec![Input::StepDown]).await.is_ok() {
             tokio::time::sleep(ON_ITS_WAY).await;
         }
     }
@@ -199,19 +199,23 @@ impl Runner {
 
     /// Steps the machine with these inputs and those that follow from them. Then lets the machine apply some of the
     /// entries that it has postponed.
-    fn step(&mut self, mut inputs: Vec<Input>) -> Result<(), Stopped> {
-        let mut caught_up = false;
+    async fn step(&mut self, mut inputs: Vec<Input>) -> Result<(), Stopped> {
+        let (mut has_persisted, mut caught_up) = (false, false);
         loop {
-            let now = self.clock.now();
             let outputs = match inputs.is_empty() {
-                false => self.machine.step(now, inputs.drain(..)),
+                false => self.machine.step(self.clock.now(), inputs.drain(..)),
                 true if caught_up || !self.machine.is_behind() => return Ok(()),
                 true => {
                     caught_up = true;
-                    self.machine.catch_up(now)
+                    // The leader waits for the acknowledgement, which leaves only when this thread is free.
+                    if has_persisted && !self.sends_at_once {
+                        tokio::task::yield_now().await;
+                    }
+                    self.machine.catch_up(self.clock.now())
                 }
             };
             for output in outputs {
+                has_persisted |= matches!(output, Output::Persist(_));
                 self.carry_out(output, &mut inputs)?;
             }
             if !self.machine.leads() {
