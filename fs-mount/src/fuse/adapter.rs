@@ -22,6 +22,7 @@ use fuser::{
     ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock,
     ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
+use std::cell::Cell;
 use std::ffi::OsStr;
 use std::path::Path;
 use std::sync::Arc;
@@ -151,6 +152,14 @@ impl<C: Caller> Filesystem for Adapter<C> {
                 };
                 self.call(who, ask(root.lookup(parent, name)), Box::new(done));
             }
+        }
+    }
+
+    /// Goes on polling, because this request comes right after each removal. fuser calls this for each object of a batch.
+    fn forget(&self, request: &Request, _number: INodeNo, _lookups: u64) {
+        thread_local!(static LAST_REQUEST: Cell<u64> = const { Cell::new(0) });
+        if LAST_REQUEST.replace(request.unique().0) != request.unique().0 {
+            self.polling.await_request();
         }
     }
 
