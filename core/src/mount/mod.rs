@@ -61,7 +61,7 @@ pub use call::{Call, CallId, Done, Handle, Thread};
 pub use io::{Caching, Config, Durable, Input, Output, Patience, SliceFault, SlicePart, Slow, Stats};
 pub use told::{Forget, Pages, Part, Valid};
 
-use delegations::Delegations;
+use delegations::{Delegations, Report};
 use journal::Journal;
 
 use crate::session::{Reply, ToMount};
@@ -214,9 +214,11 @@ impl MountMachine {
         self.kernel.begin_to_forget(ino, part, Programs { calls: &self.calls, handles: &self.handles, is_silent })
     }
 
-    /// Whether closing a descriptor of this open file can neither release a lock nor report a lost write.
+    /// Whether closing a descriptor of this open file neither releases a lock, nor waits, nor reports a lost write.
     pub fn is_trivial_close(&self, ino: Ino, handle: Handle) -> bool {
-        !self.locks.may_hold(ino) && self.handles.written_by(handle).is_none()
+        let is_idle =
+            |written| self.durable() != Durable::Close && !self.delegations.losses.has(written, Report::Close);
+        !self.locks.may_hold(ino) && self.handles.written_by(handle).is_none_or(is_idle)
     }
 
     /// Whether no other mount can change a file before the kernel has forgotten its pages.

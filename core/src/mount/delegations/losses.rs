@@ -30,7 +30,7 @@ impl Losses {
         }
     }
 
-    pub(super) fn has(&self, ino: Ino, report: Report) -> bool {
+    pub(crate) fn has(&self, ino: Ino, report: Report) -> bool {
         self.0.contains_key(&(ino, report))
     }
 
