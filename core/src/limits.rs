@@ -175,3 +175,6 @@ pub const ROOM_TO_WORK_AHEAD: u64 = 2 * 1024 * 1024 * 1024;
 /// The longest write that a mount makes ahead, or merges from shorter ones. It travels inside its command if no slice
 /// can be stored for it.
 pub const REPLAYED_WRITE_MAX: usize = 1024 * 1024;
+/// The longest file that a mount copies ahead: 1 MiB. One operation has to reach all its extents, and appends leave fewer
+/// than two for each piece.
+pub const REPLAYED_COPY_MAX: u64 = EXTENTS_AT_ONCE as u64 / 2 * INLINE_PIECE;

@@ -15,7 +15,7 @@ messages! {
     Forward = v1::Forward { op, made, held, found } if forward_fits;
     Return = v1::Return { dirs, others } if return_fits;
     GetTerms = v1::GetTerms {};
-    Terms = v1::Terms { lasts, date, has_rules, has_locks, has_large, has_handover };
+    Terms = v1::Terms { lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range };
 }
 
 fn delegate_fits(op: &Delegate) -> Result<(), BadMessage> {

@@ -72,6 +72,8 @@ pub struct Terms {
     pub has_large: bool,
     /// Whether a holder can keep copies of the objects that it returns.
     pub has_handover: bool,
+    /// Whether a holder may copy files ahead.
+    pub has_copy_range: bool,
 }
 
 /// An entry of a listing. The caller adds `.` and `..` itself.

@@ -90,6 +90,11 @@ impl Op {
         }
     }
 
+    /// Returns the file whose bytes the operation copies.
+    pub fn source(&self) -> Option<Ino> {
+        if let Op::CopyRange(copy) = self { Some(copy.from) } else { None }
+    }
+
     /// Returns the object on which the operation takes or releases a lock.
     pub fn changes_locks_of(&self) -> Option<Ino> {
         match self {

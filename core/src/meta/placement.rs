@@ -11,7 +11,8 @@
 //!
 //! A slice can only be stored in one place. So files under different rules do not share slices:
 //! [`CopyRange`](super::ops::CopyRange) refuses, and the kernel copies the bytes instead. If one of two files that
-//! share slices is renamed later, the rule of the first file applies to these slices.
+//! share slices is renamed later, the rule of the first file applies to these slices. So it does after a rule
+//! is set, and for a copy that a mount has made ahead before it heard of the first rule.
 
 use super::{Fault, Key, Run, SliceInfo, Store, Txn, Value};
 use crate::limits::{PATH_MAX, RULE_DEPTH_MAX};
@@ -129,7 +130,7 @@ fn path_of<E>(
 mod tests {
     use super::*;
     use crate::meta::ops::{CopyRange, PlaceFiles, Rename, RenameHow, Unlink, Write, WriteAt, WriteData};
-    use crate::meta::testing::{World, fails, name, slice};
+    use crate::meta::testing::{World, fails, name, predicted, slice};
     use crate::meta::{Answer, Memory};
     use crate::types::{Cred, Errno, Member, Members, NodeId};
 
@@ -193,6 +194,8 @@ mod tests {
         write(&mut world, one, 1);
         let copy = |to| CopyRange { from: one, from_offset: 0, to, to_offset: 0, len: 100 };
         assert_eq!(world.run(&Cred::ROOT, copy(far)), fails(Errno::EXDEV));
+        // A mount may have made the copy before the rule was there.
+        predicted(&world.store, copy(far), world.now);
         assert_eq!(world.run(&Cred::ROOT, copy(two)), Ok(Answer::Copied(100)));
         world.run(&Cred::ROOT, Unlink { dir: a, name: name("one") }).unwrap();
         assert_eq!(node_of(&world.store, 1), 1, "the other file's rule counts");

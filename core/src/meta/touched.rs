@@ -74,9 +74,7 @@ impl Op {
     /// Returns the files and directories that the operation may change, or takes bytes from.
     pub fn uses<S: Store + ?Sized>(&self, store: &S) -> Result<Vec<Ino>, Fault> {
         let mut inos: Vec<Ino> = self.touches(store)?.iter().map(Object::ino).collect();
-        if let Op::CopyRange(copy) = self {
-            inos.push(copy.from);
-        }
+        inos.extend(self.source());
         inos.sort_unstable();
         inos.dedup();
         Ok(inos)

@@ -33,6 +33,8 @@ pub struct Txn<'s, S: Store + ?Sized> {
     pub hides_reaped: bool,
     /// Whether an inline extent may cross the boundary of a piece, in the version in force.
     pub has_long_extents: bool,
+    /// Whether a holder can copy a file ahead, in the version in force.
+    pub replays_copy_range: bool,
 }
 
 impl<'s, S: Store + ?Sized> Txn<'s, S> {
@@ -51,6 +53,7 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
             delegates_locks: false,
             hides_reaped: true,
             has_long_extents: true,
+            replays_copy_range: true,
         }
     }
 

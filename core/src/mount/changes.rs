@@ -34,9 +34,6 @@ impl MountMachine {
         if self.delegations.reports_loss(&op, &self.copies) {
             return self.finish(id, Err(Errno::EIO));
         }
-        if self.delegations.is_short_copy(&op, &self.copies) {
-            return self.finish(id, Err(Errno::EXDEV));
-        }
         let used = self.delegations.used_by(&op, &self.copies);
         if !self.may_change(&op, writes_back, &used) {
             return self.park(id);
@@ -52,6 +49,7 @@ impl MountMachine {
             }
             Outcome::Fails(errno) => self.finish(id, Err(errno)),
             Outcome::NeedsGroups => self.out.push(Output::Groups { call: id }),
+            Outcome::Unknown if self.delegations.is_short_copy(&op, &self.copies) => self.finish(id, Err(Errno::EXDEV)),
             Outcome::Unknown => match self.delegations.ask_for(&op, &self.copies, now) {
                 Some(request) => {
                     self.journal.push(JOURNAL, Cred::ROOT, request);
@@ -113,6 +111,8 @@ impl MountMachine {
     }
 
     fn change_ahead(&mut self, id: CallId, cred: Cred, Change { answer, replay, records }: Change, mut used: Vec<Ino>) {
+        // Readers of a copied file need not wait for the journal.
+        used.retain(|ino| replay.op.source() != Some(*ino));
         used.extend(replay.made);
         self.delegations.changed(&replay, records, self.now);
         self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay.op, &used, mount));

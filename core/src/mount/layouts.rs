@@ -86,6 +86,13 @@ impl Layouts {
         self.insert((ino, 0), Layout { size: after.size, content: after.content, pieces }, room);
     }
 
+    /// Follows the copy of a whole file into an empty one.
+    pub(super) fn copied(&mut self, (from, source): (Ino, &Inode), (to, target): (Ino, &Inode), room: usize) {
+        if let Some(layout) = self.get((from, 0), source) {
+            self.insert((to, 0), Layout { content: target.content, ..layout.clone() }, room);
+        }
+    }
+
     fn carry_over(&mut self, ino: Ino, written: Range<u64>, [before, after]: [&Inode; 2]) {
         if written.start < WINDOW {
             self.remove((ino, 0));

@@ -39,14 +39,19 @@ impl MountMachine {
         self.wake();
     }
 
-    /// Keeps the bytes of a write that is about to be made ahead, for later reads.
+    /// Keeps the bytes of a write or a copy that is about to be made ahead, for later reads.
     pub(super) fn keep_written(&mut self, change: &Change) {
-        if let &Op::Write(Write { ino, at: WriteAt::Offset(offset), data: WriteData::Inline(ref data), .. }) =
-            &*change.replay.op
-            && let Some(before) = self.delegations.records.inode(ino)
-            && let Some(Some(Value::Inode(after))) = change.records.get(&Key::Inode(ino))
-        {
-            self.read_ahead.layouts.written((ino, offset, data), [before, after], room(&self.copies));
+        let op = &*change.replay.op;
+        let Some(ino) = op.changes_bytes_of() else { return };
+        let Some(before) = self.delegations.records.inode(op.source().unwrap_or(ino)) else { return };
+        let Some(Some(Value::Inode(after))) = change.records.get(&Key::Inode(ino)) else { return };
+        let (layouts, room) = (&mut self.read_ahead.layouts, room(&self.copies));
+        match op {
+            Op::Write(Write { at: WriteAt::Offset(offset), data: WriteData::Inline(data), .. }) => {
+                layouts.written((ino, *offset, data), [before, after], room);
+            }
+            Op::CopyRange(copy) => layouts.copied((copy.from, before), (ino, after), room),
+            _ => {}
         }
     }
 

@@ -8,8 +8,9 @@ use super::allocation::{Allocation, is_dense};
 use super::xattrs::Xattrs;
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;
+use crate::meta::ops::{Write, WriteAt};
 use crate::meta::{Entry, Fault, Inode, Key, Op, Store, Value};
-use crate::types::{Cookie, Ino, Kind, Name};
+use crate::types::{Cookie, Ino, Kind, Name, Version};
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
@@ -49,6 +50,8 @@ pub(super) struct Delegated {
     pub(super) used: u64,
     /// Whether the object was made under this delegation, so that no other mount has a handle of it.
     is_new: bool,
+    /// For a new file: the last version of its content up to which it has only grown at its end.
+    appended: Option<Version>,
     /// The locks, while the mount decides about them: they are all its own, and no request waits.
     locks: Option<FileLocks>,
     xattrs: Xattrs,
@@ -139,7 +142,15 @@ impl Records {
     }
 
     pub(super) fn was_made(&mut self, ino: Ino) {
-        self.objects.entry(ino).and_modify(|object| object.is_new = true);
+        self.objects
+            .entry(ino)
+            .and_modify(|object| (object.is_new, object.appended) = (true, Some(object.inode.content)));
+    }
+
+    /// Returns the size of a new file that has only grown at its end. The nodes have few extents of such a file, and no
+    /// covers.
+    pub(super) fn appended_size(&self, ino: Ino) -> Option<u64> {
+        self.objects.get(&ino).filter(|file| file.appended == Some(file.inode.content)).map(|file| file.inode.size)
     }
 
     pub(super) fn is_used(&mut self, ino: Ino, now: u64) {
@@ -164,10 +175,15 @@ impl Records {
 
     /// Keeps the changes of an operation that the mount has made ahead.
     pub(super) fn keep_predicted(&mut self, op: &Op, changes: BTreeMap<Key, Option<Value>>, now: u64) {
-        if let Some(file) = op.changes_bytes_of() {
-            self.keep_allocation(file, &changes);
-        }
+        let Some(ino) = op.changes_bytes_of() else { return self.keep(changes, now) };
+        let appends = match op {
+            Op::Write(Write { at: WriteAt::Offset(offset), .. }) => self.appended_size(ino) == Some(*offset),
+            Op::CopyRange(copy) => self.appended_size(ino) == Some(copy.to_offset),
+            _ => false,
+        };
+        self.keep_allocation(ino, &changes);
         self.keep(changes, now);
+        self.objects.entry(ino).and_modify(|file| file.appended = appends.then_some(file.inode.content));
     }
 
     /// Follows a change of a file whose ranges were known before.
@@ -217,8 +233,9 @@ impl Records {
             }
             (object.inode, object.used) = (inode, used);
         } else {
-            let (is_new, locks, xattrs, entries, listing) = Default::default();
-            self.objects.insert(ino, Box::new(Delegated { inode, used, is_new, locks, xattrs, entries, listing }));
+            let (is_new, appended, locks, xattrs, entries, listing) = Default::default();
+            self.objects
+                .insert(ino, Box::new(Delegated { inode, used, is_new, appended, locks, xattrs, entries, listing }));
         }
     }
 

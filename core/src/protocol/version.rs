@@ -99,8 +99,11 @@ pub(crate) const HANDS_OVER: u32 = 23;
 /// The first version in which an inline extent may cross the boundary of a piece.
 pub(crate) const LONG_EXTENTS: u32 = 24;
 
+/// The first version in which a holder can copy a file ahead.
+pub(crate) const REPLAYS_COPY_RANGE: u32 = 25;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = LONG_EXTENTS;
+pub const NEWEST: u32 = REPLAYS_COPY_RANGE;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

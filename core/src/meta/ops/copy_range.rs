@@ -20,6 +20,17 @@ pub struct CopyRange {
 
 impl Step for CopyRange {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<Answer> {
+        self.copy(txn, cred, true)
+    }
+}
+
+impl CopyRange {
+    /// Makes a copy that a program has been told of already. A rule that was set since then cannot refuse it.
+    pub(super) fn replay<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<Answer> {
+        self.copy(txn, cred, false)
+    }
+
+    fn copy<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred, heeds_rules: bool) -> Run<Answer> {
         let source = txn.file(self.from)?;
         let mut target = txn.file(self.to)?;
         locks::must_not_be_broken(txn, self.to)?;
@@ -38,7 +49,7 @@ impl Step for CopyRange {
         let len = self.replaceable(txn, &target, len)?;
         let (spans, copied) = self.taken(txn, &source, len)?;
         let shares = spans.iter().any(|span| matches!(span.content, Content::Slice { .. }));
-        if shares && !placement::lie_alike(txn, self.from, self.to)? {
+        if shares && heeds_rules && !placement::lie_alike(txn, self.from, self.to)? {
             return Err(Errno::EXDEV.into());
         }
         let end = self.to_offset + copied;
@@ -49,9 +60,7 @@ impl Step for CopyRange {
         txn.put_inode(self.to, target)?;
         Ok(Answer::Copied(copied))
     }
-}
 
-impl CopyRange {
     /// Returns the part of `len` that one step can copy without replacing too many extents.
     fn replaceable<S: Store + ?Sized>(&self, txn: &Txn<'_, S>, target: &Inode, len: u64) -> Run<u64> {
         let end = self.to_offset + len;

@@ -15,7 +15,7 @@ pub struct Replay {
     pub made: Option<Ino>,
     /// The number of further writes that were merged into this one.
     pub merged: u32,
-    /// A digest of the inodes and locks as the operation left them.
+    /// A digest of the inodes and locks as the operation left them, and of the version that it has copied.
     pub outcome: u64,
 }
 
@@ -37,7 +37,15 @@ impl Replay {
         // Only a lock needs its session. Without one, broken locks refuse no write: the next holder of the lock cannot
         // have used the file yet.
         txn.session = session.filter(|_| txn.delegates_locks && self.op.changes_locks_of().is_some());
-        let answer = self.op.run(txn, cred)?;
+        let mut digest = Digest::default();
+        let answer = match &*self.op {
+            Op::CopyRange(copy) if txn.replays_copy_range => {
+                // The source may have been revoked, and another mount may have changed its bytes.
+                digest.add(&txn.file(copy.from)?.content.0.to_le_bytes());
+                copy.replay(txn, cred)?
+            }
+            op => op.run(txn, cred)?,
+        };
         txn.session = session;
         if let (Op::Write(write), 1..) = (&*self.op, self.merged) {
             txn.update(write.ino, |inode, _| {
@@ -45,13 +53,12 @@ impl Replay {
                 inode.version.0 += u64::from(self.merged - 1);
             })?;
         }
-        Ok((answer, outcome(txn)))
+        Ok((answer, outcome(txn, digest)))
     }
 }
 
-/// Returns a digest of the changed inodes and locks, without the fields that freeing extents changes in the background.
-fn outcome<S: Store + ?Sized>(txn: &Txn<'_, S>) -> u64 {
-    let mut digest = Digest::default();
+/// Completes a digest with the changed inodes and locks, without the fields that freeing extents changes in the background.
+fn outcome<S: Store + ?Sized>(txn: &Txn<'_, S>, mut digest: Digest) -> u64 {
     let mut add = |numbers: &[u64]| numbers.iter().for_each(|number| digest.add(&number.to_le_bytes()));
     for change in txn.changes() {
         match change {

@@ -134,6 +134,7 @@ impl Delegations {
             Op::Rename(rename) => (self.found_by(rename.dir, &rename.name, copies), Report::Publish),
             Op::Link(link) => (vec![link.ino], Report::Publish),
             Op::Write(write) => (vec![write.ino], Report::Write),
+            Op::CopyRange(copy) => (vec![copy.to], Report::Write),
             _ => return false,
         };
         inos.into_iter().any(|ino| self.losses.report(ino, report))
@@ -150,6 +151,9 @@ impl Delegations {
 
     pub(super) fn predict(&mut self, by: (Option<SessionId>, &Cred), op: &Op, handles: &Handles, now: u64) -> Outcome {
         self.active_until = now + ACTIVE_US;
+        if op.source().is_some() && (self.lease.terms.has_rules || !self.lease.terms.has_copy_range) {
+            return Outcome::Unknown;
+        }
         let made = self.number_for(op, now);
         predict::predict(&self.records, by, op, self.lease.next_stamp(now), made, |ino| handles.have(ino))
     }

@@ -1,7 +1,7 @@
 //! Carries out an operation over the mount's own records, with the same code as a node.
 
-use crate::limits::REPLAYED_WRITE_MAX;
-use crate::meta::ops::{Create, Rename, RenameHow, Replay, SliceRef, Write, WriteAt, WriteData};
+use crate::limits::{REPLAYED_COPY_MAX, REPLAYED_WRITE_MAX};
+use crate::meta::ops::{CopyRange, Create, Rename, RenameHow, Replay, SliceRef, Write, WriteAt, WriteData};
 use crate::meta::{Answer, Fault, Inode, Key, Op, Stop, Store, Txn, Value, Volume};
 use crate::mount::records::Records;
 use crate::types::{ClusterId, Cred, Errno, Ino, Kind, NodeId, SessionId, SliceId, Stamp};
@@ -76,6 +76,12 @@ fn stand_in(records: &Records, op: &Op) -> Option<Op> {
             let id = SliceId { session: SessionId::CLUSTER, number: 0 };
             let data = WriteData::Slice(SliceRef { id, len: bytes.len() as u32, nodes: vec![NodeId(0)] });
             (1..=REPLAYED_WRITE_MAX).contains(&bytes.len()).then(|| Write { data, ..*write }.into())
+        }
+        // The nodes would copy only a part of a file with many extents, and nothing into one with covers.
+        Op::CopyRange(copy @ CopyRange { from_offset: 0, to_offset: 0, .. }) => {
+            let len = records.appended_size(copy.from)?;
+            let is_whole = (1..=copy.len.min(REPLAYED_COPY_MAX)).contains(&len);
+            (is_whole && records.appended_size(copy.to) == Some(0)).then(|| CopyRange { len, ..*copy }.into())
         }
         Op::Create(create) if records.found_by(create.dir, &create.name).is_none() => {
             Some(Create { truncate: false, ..create.clone() }.into())
@@ -293,6 +299,59 @@ mod tests {
                 }
             }
         }
+    }
+
+    const COPY: CopyRange = CopyRange { from: FILE, from_offset: 0, to: Ino(3), to_offset: 0, len: u64::MAX };
+
+    /// Returns a state with two new files and their holder's records, after these changes.
+    fn two_new_files(changes: impl IntoIterator<Item = Op>) -> (World, Records) {
+        let (mut world, mut records) = empty();
+        assert_eq!(world.file("copy"), COPY.to);
+        records.keep([(Key::Inode(COPY.to), Some(Value::Inode(world.inode(COPY.to))))], 0);
+        [FILE, COPY.to].into_iter().for_each(|ino| records.was_made(ino));
+        for op in changes {
+            decide(&mut records, op.clone()).unwrap();
+            world.run(&Cred::ROOT, op).unwrap();
+        }
+        (world, records)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+        #[test]
+        fn the_nodes_copy_the_longest_file_at_once_however_it_was_appended(
+            lens in prop::collection::vec(prop_oneof![50..200u64, 4_000..4_200u64, 16_200..16_500u64], 1..6),
+        ) {
+            let appends = lens.iter().cycle().scan(0, |size, len| {
+                let len = (REPLAYED_COPY_MAX - *size).min(*len);
+                *size += len;
+                (len > 0).then(|| write(*size - len, len))
+            });
+            let (mut world, mut records) = two_new_files(appends);
+            prop_assert_eq!(decide(&mut records, COPY), Some(Answer::Copied(REPLAYED_COPY_MAX)));
+            prop_assert_eq!(world.run(&Cred::ROOT, COPY), Ok(Answer::Copied(REPLAYED_COPY_MAX)));
+            prop_assert_eq!(records.inode(COPY.to).unwrap().allocated, world.inode(COPY.to).allocated);
+            prop_assert_eq!(records.appended_size(COPY.to), Some(REPLAYED_COPY_MAX));
+        }
+    }
+
+    #[test]
+    fn only_a_whole_appended_file_is_copied_ahead_and_only_into_an_untouched_one() {
+        let is_decided = |changes: &[Op], copy| decide(&mut two_new_files(changes.to_vec()).1, copy).is_some();
+        assert!(is_decided(&[write(0, 9), write(9, 1)], COPY));
+        assert!(!is_decided(&[write(0, 9)], CopyRange { len: 8, ..COPY }));
+        assert!(!is_decided(&[write(0, 9)], CopyRange { to: FILE, ..COPY }));
+        assert!(!is_decided(&[write(0, 9), write(3, 1), write(9, 1)], COPY));
+        assert!(!is_decided(&[write(0, 9), truncate(0), write(0, 9)], COPY));
+        let too_long = Vec::from_iter((0..REPLAYED_COPY_MAX).step_by(60_000).map(|offset| write(offset, 60_000)));
+        assert!(!is_decided(&too_long, COPY));
+        let emptied = SetAttr { ino: COPY.to, size: Some(0), ..SET_NOTHING };
+        assert!(!is_decided(&[write(0, 9), COPY.into(), emptied.into()], COPY));
+
+        let (mut world, mut records) = two_new_files([write(0, 9)]);
+        world.write(FILE, 3, &[1]);
+        fetch(&world, &mut records);
+        assert_eq!(decide(&mut records, COPY), None, "the nodes have changed the source");
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub(super) struct Journal {
     due: u64,
     applied: u64,
     pace: Pace,
-    /// The data of the writes and extended attributes that were made ahead and are not applied yet.
+    /// The data of the writes, copies and extended attributes that were made ahead and are not applied yet.
     bytes: usize,
     changed: Changed,
     /// The calls that wait until a position is applied.
@@ -68,6 +68,8 @@ struct Sent {
     number: u64,
     position: u64,
     load: Load,
+    /// Whether the bytes cross the link, which those of a copied file do not.
+    is_carried: bool,
 }
 
 /// The bytes of a change that was made ahead, and the time of the program's call.
@@ -111,7 +113,11 @@ impl Journal {
                 self.open = Some(open);
             }
         } else {
-            let bytes = if let Op::SetXattr(set) = &*replay.op { set.value.len() } else { 0 };
+            let bytes = match &*replay.op {
+                Op::SetXattr(set) => set.value.len(),
+                Op::CopyRange(copy) => copy.len as usize,
+                _ => 0,
+            };
             self.bytes += bytes;
             self.append(JOURNAL, cred, replay.into(), Load { bytes, since: now });
         }
@@ -195,15 +201,17 @@ impl Journal {
         if has_room(next.op.weight() + next.cred.weight()) { self.unsent.pop_front() } else { None }
     }
 
-    pub(super) fn sends(&mut self, &Entry { position, load, .. }: &Entry, number: u64) {
-        self.sent.push_back(Sent { number, position, load });
+    pub(super) fn sends(&mut self, &Entry { position, load, ref op, .. }: &Entry, number: u64) {
+        self.sent.push_back(Sent { number, position, load, is_carried: op.plain().source().is_none() });
     }
 
     pub(super) fn replied(&mut self, number: u64, now: u64) {
         for sent in self.sent.drain(..self.sent.partition_point(|sent| sent.number <= number)) {
             self.applied = sent.position;
             self.bytes -= sent.load.bytes;
-            self.pace.applied(sent.load.bytes, now - sent.load.since);
+            if sent.is_carried {
+                self.pace.applied(sent.load.bytes, now - sent.load.since);
+            }
         }
         self.changed.forget_writes(self.applied);
     }

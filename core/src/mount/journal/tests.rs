@@ -1,7 +1,7 @@
 use super::pace::{PAUSE_MIN_US, ROOM_FIRST};
 use super::*;
 use crate::limits::XATTR_VALUE_MAX;
-use crate::meta::ops::{Reserve, SetAttr, SetXattr, XattrHow};
+use crate::meta::ops::{CopyRange, Reserve, SetAttr, SetXattr, XattrHow};
 use crate::meta::testing::SET_NOTHING;
 use crate::types::{SessionId, Stamp, XattrName};
 
@@ -101,4 +101,14 @@ fn only_replies_make_room_and_end_a_wait() {
     assert_eq!((journal.is_full(), journal.next_waiting(), journal.next_waiting()), (false, Some(CallId(2)), None));
     let (unsaved, waited) = journal.end();
     assert_eq!((unsaved[0], waited), (Ino(6), vec![CallId(1)]));
+}
+
+#[test]
+fn copied_bytes_fill_the_journal_and_say_nothing_about_the_link() {
+    let (mut journal, to) = (Journal::default(), Ino(3));
+    record(&mut journal, to, CopyRange { from: Ino(2), from_offset: 0, to, to_offset: 0, len: ROOM_FIRST as u64 });
+    assert!(journal.is_full());
+    send(&mut journal, 0);
+    journal.replied(1, 0);
+    assert_eq!((journal.is_full(), journal.pace.room()), (false, ROOM_FIRST));
 }

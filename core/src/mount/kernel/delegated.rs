@@ -22,6 +22,10 @@ impl Kernel {
     /// Has the kernel forget what an operation changes of a delegated object. Returns whether that is done.
     /// `writes_back` says that the operation writes a mapped page.
     pub(crate) fn lets_change(&mut self, op: &Op, writes_back: bool, ino: Ino, mount: &mut Context<'_>) -> bool {
+        // The operation only reads this file.
+        if op.source() == Some(ino) && op.changes_bytes_of() != Some(ino) {
+            return true;
+        }
         let whole = Object::Whole(ino);
         let may_truncate = matches!(op, Op::Create(create) if create.dir != ino);
         let changes_bytes =

@@ -25,8 +25,15 @@ impl Script {
         let question = |message| if let ToNode::Ask { id, .. } = message { Some(id) } else { None };
         let id = self.told().into_iter().find_map(question).expect("the mount asks for the terms");
         let date = Stamp { secs: TODAY.secs + seconds, ..TODAY };
-        let terms =
-            Terms { lasts: 2_000_000, date, has_rules: false, has_locks: true, has_large: true, has_handover: true };
+        let terms = Terms {
+            lasts: 2_000_000,
+            date,
+            has_rules: false,
+            has_locks: true,
+            has_large: true,
+            has_handover: true,
+            has_copy_range: true,
+        };
         self.says(ToMount::Answer { id, reply: Reply::Done(Answer::Terms(terms)), facts: Vec::new() });
     }
 

@@ -137,6 +137,7 @@ impl Holders {
             has_locks: here.state.delegates_locks(),
             has_large: here.state.delegates_large(),
             has_handover: here.state.hands_over(),
+            has_copy_range: here.state.replays_copy_range(),
         }
     }
 

@@ -5,7 +5,9 @@ use crate::limits::SESSION_WINDOW_BYTES;
 use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
-use crate::protocol::{DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, HANDS_OVER, Item, REVOKES_SOME};
+use crate::protocol::{
+    DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, HANDS_OVER, Item, REPLAYS_COPY_RANGE, REVOKES_SOME,
+};
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::View;
 use std::collections::BTreeMap;
@@ -30,6 +32,11 @@ impl State {
     /// Whether the version in force lets a holder keep copies of the objects that it returns.
     pub(in crate::node) fn hands_over(&self) -> bool {
         self.in_force >= Some(HANDS_OVER)
+    }
+
+    /// Whether the version in force lets a holder copy files ahead. The holder relies on the usual `extents_at_once`.
+    pub(in crate::node) fn replays_copy_range(&self) -> bool {
+        self.in_force >= Some(REPLAYS_COPY_RANGE)
     }
 
     /// Whether the version in force revokes delegations of sessions that are alive.

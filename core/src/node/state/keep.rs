@@ -25,6 +25,7 @@ impl State {
         (txn.delegations, txn.delegates_locks) = (Some(&view.delegations), self.delegates_locks());
         txn.hides_reaped = self.in_force >= Some(HIDES_REAPED);
         txn.has_long_extents = self.in_force >= Some(LONG_EXTENTS);
+        txn.replays_copy_range = self.replays_copy_range();
         let mut outcome = match session.map_or(Ok(None), |session| self.in_the_way(&view, session, op)) {
             Ok(Some(ino)) => return Reply::Done(Answer::Delegated(ino)),
             Ok(None) => op.run(&mut txn, cred),

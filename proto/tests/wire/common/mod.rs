@@ -165,9 +165,9 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
         ino().prop_map(Answer::Reserved),
         (attr(), blob(0, 200))
             .prop_map(|(attr, records)| Answer::Records { answer: Box::new(Answer::Attr(attr)), records }),
-        (any::<(u64, bool, bool, bool, bool)>(), stamp()).prop_map(
-            |((lasts, has_rules, has_locks, has_large, has_handover), date)| {
-                Answer::Terms(Terms { lasts, date, has_rules, has_locks, has_large, has_handover })
+        (any::<(u64, bool, bool, bool, bool, bool)>(), stamp()).prop_map(
+            |((lasts, has_rules, has_locks, has_large, has_handover, has_copy_range), date)| {
+                Answer::Terms(Terms { lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range })
             }
         ),
         blob(0, 200).prop_map(Answer::Xattr),

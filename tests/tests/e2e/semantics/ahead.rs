@@ -2,7 +2,7 @@
 
 use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, Net, SmallDisk, catch, eventually, eventually_ok, folder, go_first, number_from_env,
-    ran_alone, sh, sized, sum_without, with_baton,
+    ran_alone, random, sh, sized, sum_without, with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
@@ -119,6 +119,36 @@ fn files_with_holes_or_without_a_name_are_written_ahead() {
             if commits < WRITES / 4 { Ok(()) } else { Err(format!("{commits} commits")) }
         });
     }
+    cluster.assert_sound();
+}
+
+#[test]
+fn new_files_are_copied_ahead_and_the_copies_outlive_them() {
+    const COPIES: u64 = 100;
+    go_first();
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut dirs = (0..).map(|number| number.to_string());
+    for len in [3_000, 100_000] {
+        // On a busy machine a lease may run out, and then each change waits.
+        eventually_ok(PATIENCE, || {
+            let (dir, bytes) = (dirs.next().unwrap(), random(1, len));
+            let (here, there) = (a.folder(&dir), b.path(&dir));
+            fs::write(here.join("0"), &bytes).unwrap();
+            let before = a.received("replies");
+            for number in 0..COPIES {
+                let [from, to] = [number, number + 1].map(|number| here.join(number.to_string()));
+                fs::copy(&from, &to).unwrap();
+                fs::write(&from, "gone").unwrap();
+                // The mount knows the bytes of a short copy.
+                assert!(len > 65_536 || fs::read(&to).unwrap() == bytes);
+            }
+            let commits = a.received("replies") - before;
+            assert!([here, there].iter().all(|dir| fs::read(dir.join(COPIES.to_string())).unwrap() == bytes));
+            if commits < COPIES / 2 { Ok(()) } else { Err(format!("{commits} commits")) }
+        });
+    }
+    assert!(a.calls("CopyRange") >= 2 * COPIES);
     cluster.assert_sound();
 }
 

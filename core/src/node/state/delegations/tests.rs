@@ -207,3 +207,24 @@ fn a_closed_directory_above_refuses_only_after_its_return() {
     act(&mut state, HOLDER, Return { dirs: vec![closed], others: Vec::new() });
     assert_eq!(writes(&mut state), Some(Reply::Failed(Errno::EACCES)));
 }
+
+#[test]
+fn a_replayed_copy_ends_the_session_only_if_its_revoked_source_has_other_bytes() {
+    let survives = |by_other: Op| {
+        let (mut state, to) = (delegated(), Ino(3));
+        act(&mut state, HOLDER, Mknod { dir: Ino::ROOT, name: name("copy"), kind: Kind::File, mode: 0o644, rdev: 0 });
+        act(&mut state, HOLDER, Delegate { inos: vec![to] });
+        let written = predicted(&state, write(0));
+        act(&mut state, HOLDER, written);
+        let copy = CopyRange { from: FILE, from_offset: 0, to, to_offset: 0, len: 100 };
+        let replay = testing::predicted(&*state.read(), copy, Stamp::new(3, 0));
+        let revocation = revocation(&mut state);
+        apply(&mut state, Item::Raise(REPLAYS_COPY_RANGE));
+        apply(&mut state, revocation);
+        act(&mut state, OTHER, by_other);
+        act(&mut state, HOLDER, replay).is_some()
+    };
+    let punch = Fallocate { ino: FILE, offset: 200, len: 1, how: FallocateHow::PunchHole, keep_size: true };
+    assert!(survives(Link { ino: FILE, dir: Ino::ROOT, name: name("link") }.into()));
+    assert!(!survives(write(1).into()) && !survives(punch.into()));
+}
