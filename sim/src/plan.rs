@@ -3,6 +3,7 @@
 use crate::nodes::{FIRST, LAST};
 use crate::planted::Planted;
 use crate::rng::mix;
+use baton_core::limits::EXTENTS_AT_ONCE;
 use baton_core::limits::TOKENS_KEPT;
 use baton_core::protocol::DELEGATES;
 use baton_core::types::{Members, NodeId};
@@ -42,6 +43,8 @@ pub struct Plan {
     pub guests: bool,
     /// Most mounts are soft, with a timeout of a few seconds.
     pub soft: bool,
+    /// Programs copy the files that they have made.
+    pub copies: bool,
     /// Mounts work ahead, on a cluster whose version and disks allow it.
     pub ahead: bool,
     /// If they do, one act in this many leaves the home directory of its mount.
@@ -77,6 +80,7 @@ impl Plan {
             quiet_us: [200_000, 1_000_000, 5_000_000][draw(9, 3) as usize],
             guests: false,
             soft: false,
+            copies: false,
             ahead: false,
             roams: [5, 25, 100][draw(11, 3) as usize],
             locks_at_home: false,
@@ -95,6 +99,11 @@ impl Plan {
         let oldest_build = self.oldest_build.max(DELEGATES + draw(self.seed, 12, (LAST - DELEGATES).into()) as u32);
         let (think_us, locks_at_home) = (10_000 + self.think_us / 4, draw(self.seed, 13, 2) == 0);
         Plan { ahead: true, think_us, disk: ROOMY, locks_at_home, oldest_build, ..self }
+    }
+
+    /// Returns this plan with programs that copy files. Mounts rely on the usual number of extents in one operation then.
+    pub fn copying(self) -> Plan {
+        Plan { copies: true, extents_at_once: EXTENTS_AT_ONCE, oldest_build: self.oldest_build.max(LAST - 1), ..self }
     }
 }
 

@@ -71,6 +71,8 @@ pub enum Planted {
     MergedDropped,
     /// A node takes a guest for an operator. This needs a plan with guests.
     GuestUnnamed,
+    /// A write to a file gets into the log before an earlier copy of that file. This needs `--ahead --copies`.
+    WriteOvertakesCopy,
     /// A mount returns an object before it has sent its last change.
     ReturnOvertakes,
     /// Questions are answered beside the machine, without a look at the delegations.
@@ -100,7 +102,7 @@ pub enum Planted {
 }
 
 impl Planted {
-    pub const ALL: [Planted; 33] = [
+    pub const ALL: [Planted; 34] = [
         Planted::EarlyPersisted,
         Planted::StaleReader,
         Planted::SliceNotStored,
@@ -134,6 +136,7 @@ impl Planted {
         Planted::MergedUnseen,
         Planted::MergedDropped,
         Planted::GuestUnnamed,
+        Planted::WriteOvertakesCopy,
     ];
 
     /// The mistakes that need a plan with mounts that work ahead.
@@ -188,6 +191,7 @@ impl Planted {
             Planted::MergedUnseen => "merged-unseen",
             Planted::MergedDropped => "merged-dropped",
             Planted::GuestUnnamed => "guest-unnamed",
+            Planted::WriteOvertakesCopy => "write-overtakes-copy",
             Planted::ReturnOvertakes => "return-overtakes",
             Planted::ReaderIgnoresHolder => "reader-ignores-holder",
             Planted::LeaderForgetsHolders => "leader-forgets-holders",

@@ -94,6 +94,21 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
 }
 
 #[test]
+fn a_copy_has_the_bytes_that_its_source_had_during_the_call() {
+    let plan = |seed| Plan::new(seed, Size::Small).working_ahead().copying();
+    let mut total = Stats::default();
+    for seed in 1..=12 {
+        let verdict = run(plan(seed));
+        total.add(&verdict.stats);
+        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
+    }
+    assert!(total.faults["file copied ahead"] > 0, "{:?}", total.faults);
+    assert!(
+        (1..=100).any(|seed| run(Plan { planted: Some(Planted::WriteOvertakesCopy), ..plan(seed) }).failure.is_some())
+    );
+}
+
+#[test]
 fn calls_that_time_out_leave_no_old_copies_and_no_locks() {
     let mut total = Stats::default();
     for seed in 1..=12 {

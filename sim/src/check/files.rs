@@ -1,5 +1,5 @@
 //! Checks that every file's content behaves like one register of bytes: each read returns exactly what the writes
-//! before it left.
+//! before it left. Files between which bytes were copied are checked together.
 
 use super::data::{WriteId, are_from};
 use super::history::{Act, History, Record, Saw};
@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 pub(super) fn check(history: &History) -> Result<u64, String> {
+    let groups = groups(history);
     let mut by_file: BTreeMap<Ino, Vec<&Record>> = BTreeMap::new();
     for record in &history.records {
         if let Some(ino) = record.file()
             && says_something(record)
         {
-            by_file.entry(ino).or_default().push(record);
+            by_file.entry(first_of(&groups, ino)).or_default().push(record);
         }
     }
     let mut undecided = 0;
@@ -25,6 +26,22 @@ pub(super) fn check(history: &History) -> Result<u64, String> {
             judge(&format!("the content of inode {ino}"), &Files(PhantomData), &calls, |call| call.what.to_string())?;
     }
     Ok(undecided)
+}
+
+/// Links the files between which bytes were copied. The links of each group lead to its first file.
+fn groups(history: &History) -> BTreeMap<Ino, Ino> {
+    let mut links = BTreeMap::new();
+    for record in history.records.iter().filter(|record| says_something(record)) {
+        if let Act::Copy { source, ino } = record.act {
+            let [one, other] = [source, ino].map(|file| first_of(&links, file));
+            links.extend((one != other).then_some((other, one)));
+        }
+    }
+    links
+}
+
+fn first_of(links: &BTreeMap<Ino, Ino>, file: Ino) -> Ino {
+    links.get(&file).map_or(file, |earlier| first_of(links, *earlier))
 }
 
 /// Whether a record can be checked. A failed call did nothing, and a read with an unknown outcome shows nothing.
@@ -90,6 +107,15 @@ impl File {
         File { pieces: joined(made) }
     }
 
+    /// Puts copied pieces into the file, unless the call has reported another length.
+    fn paste(&self, at: u64, taken: Vec<Piece>, saw: &Saw) -> Option<File> {
+        match (taken.iter().map(|p| p.len).sum::<u64>(), saw) {
+            (copied, Saw::Copied(seen)) if copied != *seen => None,
+            (0, _) => Some(self.clone()),
+            _ => Some(self.put(at, taken)),
+        }
+    }
+
     fn resize(&self, size: u64) -> File {
         let mut pieces = self.range(0, size);
         let have: u64 = pieces.iter().map(|p| p.len).sum();
@@ -127,59 +153,25 @@ fn joined(pieces: Vec<Piece>) -> Vec<Piece> {
     made
 }
 
+/// The files of a group that are not empty.
+type Group = BTreeMap<Ino, File>;
+
 /// The lifetime is that of the history.
 struct Files<'h>(PhantomData<&'h Record>);
 
 impl<'h> Model for Files<'h> {
-    type State = File;
+    type State = Group;
     type What = &'h Record;
 
-    fn start(&self) -> File {
-        File::default()
+    fn start(&self) -> Group {
+        Group::new()
     }
 
-    fn apply(&self, file: &File, record: &&'h Record, _: usize) -> Option<File> {
-        let size = file.size();
-        let after = match &record.act {
-            Act::Write { at, len, id, .. } => {
-                let offset = at.unwrap_or(size);
-                if let Saw::Written { offset: seen, .. } = record.saw
-                    && seen != offset
-                {
-                    return None;
-                }
-                file.put(offset, vec![Piece { len: *len, id: *id, at: 0 }])
-            }
-            Act::Truncate { size, .. } => file.resize(*size),
-            Act::Allocate { offset, len, .. } => file.resize(size.max(offset + len)),
-            Act::Punch { offset, len, .. } => {
-                let end = (offset + len).min(size);
-                if *offset < end {
-                    file.put(*offset, vec![Piece { len: end - offset, id: 0, at: 0 }])
-                } else {
-                    file.clone()
-                }
-            }
-            Act::CopyWithin { from, to, len, .. } => {
-                let taken = file.range(*from, from + len);
-                let copied: u64 = taken.iter().map(|p| p.len).sum();
-                if let Saw::Copied(seen) = record.saw
-                    && seen != copied
-                {
-                    return None;
-                }
-                if copied == 0 { file.clone() } else { file.put(*to, taken) }
-            }
-            Act::Read { offset, len, .. } => match &record.saw {
-                Saw::Bytes(seen) if file.reads_as(*offset, *len, seen) => return Some(file.clone()),
-                _ => return None,
-            },
-            _ => file.clone(),
-        };
-        match record.saw {
-            Saw::Written { size: seen, .. } | Saw::Size(seen) if seen != after.size() => None,
-            _ => Some(after),
-        }
+    fn apply(&self, group: &Group, record: &&'h Record, _: usize) -> Option<Group> {
+        let ino = record.file()?;
+        let after = after(group.get(&ino).unwrap_or(&File::default()), group, record)?;
+        let others = group.iter().filter(|(other, _)| **other != ino).map(|(other, file)| (*other, file.clone()));
+        Some(others.chain((after.size() > 0).then_some((ino, after))).collect())
     }
 
     fn is_read(&self, record: &&'h Record) -> bool {
@@ -187,9 +179,67 @@ impl<'h> Model for Files<'h> {
     }
 }
 
+/// Returns a file as a call leaves it, if the call can have had its result.
+fn after(file: &File, group: &Group, record: &Record) -> Option<File> {
+    let size = file.size();
+    let after = match &record.act {
+        Act::Write { at, len, id, .. } => {
+            let offset = at.unwrap_or(size);
+            if let Saw::Written { offset: seen, .. } = record.saw
+                && seen != offset
+            {
+                return None;
+            }
+            file.put(offset, vec![Piece { len: *len, id: *id, at: 0 }])
+        }
+        Act::Truncate { size, .. } => file.resize(*size),
+        Act::Allocate { offset, len, .. } => file.resize(size.max(offset + len)),
+        Act::Punch { offset, len, .. } => {
+            let end = (offset + len).min(size);
+            if *offset < end {
+                file.put(*offset, vec![Piece { len: end - offset, id: 0, at: 0 }])
+            } else {
+                file.clone()
+            }
+        }
+        Act::CopyWithin { from, to, len, .. } => file.paste(*to, file.range(*from, from + len), &record.saw)?,
+        Act::Copy { source, .. } => {
+            file.paste(0, group.get(source).cloned().unwrap_or_default().pieces, &record.saw)?
+        }
+        Act::Read { offset, len, .. } => match &record.saw {
+            Saw::Bytes(seen) if file.reads_as(*offset, *len, seen) => return Some(file.clone()),
+            _ => return None,
+        },
+        _ => file.clone(),
+    };
+    match record.saw {
+        Saw::Written { size: seen, .. } | Saw::Size(seen) if seen != after.size() => None,
+        _ => Some(after),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::data::whole;
+
+    #[test]
+    fn a_copy_must_not_show_a_later_write_to_its_source() {
+        let (source, ino) = (Ino(2), Ino(3));
+        let write = |id| (Act::Write { ino: source, at: Some(0), len: 4, id }, Saw::Done);
+        let may_show = |id| {
+            let read = (Act::Read { ino, offset: 0, len: 9 }, Saw::Bytes(whole(id, 4).into()));
+            let mut history = History::default();
+            for ((act, saw), at) in
+                [write(7), (Act::Copy { source, ino }, Saw::Copied(4)), write(8), read].into_iter().zip(0..)
+            {
+                let entry = history.begin(1, 10 * at, act);
+                history.end(entry, 10 * at + 1, saw);
+            }
+            check(&history).is_ok()
+        };
+        assert_eq!([7, 8].map(may_show), [true, false]);
+    }
 
     #[test]
     fn pieces_are_cut_and_put() {

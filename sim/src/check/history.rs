@@ -93,6 +93,11 @@ pub enum Act {
         to: u64,
         len: u64,
     },
+    /// Copies all of another file over the start of this one.
+    Copy {
+        source: Ino,
+        ino: Ino,
+    },
     SetXattr {
         ino: Ino,
         id: WriteId,
@@ -191,6 +196,7 @@ impl Record {
             | Act::Punch { ino, .. }
             | Act::Allocate { ino, .. }
             | Act::CopyWithin { ino, .. }
+            | Act::Copy { ino, .. }
             | Act::Stat { ino } => Some(*ino),
             _ => None,
         }

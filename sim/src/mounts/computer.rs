@@ -88,7 +88,11 @@ impl Computer {
     pub(super) fn worked_ahead(&self, scene: &mut Scene, session: SessionId, call: CallId) {
         scene.count("change made ahead");
         let Some(pending) = &self.processes[self.calls[&call]].pending else { return };
-        let strikes = !scene.calm && scene.rng.one_in(150);
+        let is_copy = matches!(pending.act, Act::Copy { .. });
+        if is_copy {
+            scene.count("file copied ahead");
+        }
+        let strikes = !scene.calm && scene.rng.one_in(if is_copy { 5 } else { 150 });
         if strikes || scene.evidence.news.is_some() || scene.rng.one_in(scene.plan.roams) {
             scene.evidence.news = look_at(&pending.act).map(|look| (self.mount, look));
         }
@@ -181,6 +185,9 @@ impl Computer {
             return None;
         }
         process.lockable = scene.lockable();
+        if scene.plan.copies && !scene.calm {
+            process.plan_copies(&mut scene.rng);
+        }
         if !scene.calm
             && let Some((read, held)) = process.next_page(&mut scene.rng)
         {
@@ -384,7 +391,15 @@ impl Computer {
             scene.fail(format!("an fsync on mount {mount} has returned before its changes were sent"));
         }
         let may_report_loss = self.has_lost
-            && matches!(act, Act::Write { .. } | Act::Sync { .. } | Act::Link { .. } | Act::Rename { .. });
+            && matches!(
+                act,
+                Act::Write { .. }
+                    | Act::Copy { .. }
+                    | Act::CopyWithin { .. }
+                    | Act::Sync { .. }
+                    | Act::Link { .. }
+                    | Act::Rename { .. }
+            );
         // After locks were lost, EIO is allowed until all processes have closed the locked file.
         let may_have_lost_locks =
             matches!(act, Act::Lock { .. }) && (self.fenced > 0 || scene.evidence.were_locks_broken());

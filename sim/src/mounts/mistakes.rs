@@ -133,6 +133,9 @@ impl Mistakes {
             Planted::NameOvertakesBytes => {
                 overtake(commands, |earlier, later| matches!(earlier, Op::Write(_)) && !later.names().is_empty())
             }
+            Planted::WriteOvertakesCopy => overtake(commands, |earlier, later| {
+                earlier.source().is_some() && earlier.source() == later.changes_bytes_of()
+            }),
             Planted::LocksStayAtMount => {
                 for command in commands.iter_mut().filter(|command| is_replayed_lock(&command.op)) {
                     command.op = Return { dirs: Vec::new(), others: Vec::new() }.into();

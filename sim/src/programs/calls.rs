@@ -33,10 +33,11 @@ pub(crate) fn is_for_anyone(act: &Act) -> bool {
     )
 }
 
-/// Returns the act that shows the effect of a change.
+/// Returns the act that shows the effect of a change. After a copy, the act changes the source.
 pub(crate) fn look_at(change: &Act) -> Option<Act> {
     Some(match *change {
         Act::Write { ino, .. } | Act::Truncate { ino, .. } => Act::Stat { ino },
+        Act::Copy { source, ino } => Act::Write { ino: source, at: Some(0), len: 1, id: ino.0 },
         Act::Chmod { ino, .. } => Act::Mode { ino },
         Act::Create { dir, name, .. } | Act::Mkdir { dir, name } | Act::Unlink { dir, name } => {
             Act::Lookup { dir, name }
@@ -109,6 +110,9 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, process: &Process) -> C
         Act::Allocate { ino, offset, len } => fallocate(ino, offset, len, FallocateHow::Allocate, false),
         Act::CopyWithin { ino, from, to, len } => {
             op(CopyRange { from: ino, from_offset: from, to: ino, to_offset: to, len }.into())
+        }
+        Act::Copy { source, ino } => {
+            op(CopyRange { from: source, from_offset: 0, to: ino, to_offset: 0, len: 1 << 20 }.into())
         }
         Act::SetXattr { ino, id } => {
             let value = Bytes::copy_from_slice(&id.to_le_bytes());

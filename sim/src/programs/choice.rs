@@ -29,6 +29,28 @@ impl Process {
         Some((PageRead { ino: held.ino, offset: number * PAGE + start, len, mapped, fills: false }, Some(held)))
     }
 
+    /// Plans what to do with a new file: the process fills it, or copies the last one into it. It often makes another next.
+    pub(crate) fn plan_copies(&mut self, rng: &mut Rng) {
+        let (Some(ino), Some(&dir)) = (self.created.take(), self.home.first()) else { return };
+        let mut write = |ino, at| {
+            let longest = if rng.one_in(4) { 90_000 } else { 5_000 };
+            Act::Write { ino, at, len: rng.range(1, longest), id: rng.next() }
+        };
+        let (first, others) = match self.original.take() {
+            Some(source) => (Act::Copy { source, ino }, [write(source, Some(0)), write(ino, None)]),
+            None => (write(ino, None), [write(ino, None), write(ino, None)]),
+        };
+        let goes_on = !matches!(first, Act::Copy { .. }) || rng.one_in(4);
+        self.script.push_back(first);
+        let read = Act::Read { ino, offset: 0, len: SIZE_MAX };
+        self.script.extend(others.into_iter().chain([read]).filter(|_| rng.one_in(2)));
+        if goes_on {
+            let name = rng.below(NAMES) as NameId;
+            self.script.extend([Act::Unlink { dir, name }, Act::Create { dir, name, exclusive: true }]);
+            self.original = Some(ino);
+        }
+    }
+
     /// Chooses the next act in the mount's home directory, where delegations last and journals grow.
     pub(crate) fn next_act_at_home(&mut self, rng: &mut Rng, mount: usize) -> (Act, Option<Held>) {
         if self.home.is_empty() && self.script.is_empty() {

@@ -55,6 +55,9 @@ pub(crate) struct Process {
     pub(super) dirs: Vec<Ino>,
     /// The home directory of the process's mount, and the newest directories in it.
     pub(super) home: Vec<Ino>,
+    /// The file that the process has just made, and the one that it will copy.
+    pub(super) created: Option<Ino>,
+    pub(super) original: Option<Ino>,
     pub(super) log: Option<Ino>,
     /// The directory that all programs lock, this process's handle of it, and the locks held there.
     pub(crate) lockable: Option<Ino>,
@@ -79,6 +82,8 @@ impl Process {
             known: Vec::new(),
             dirs: vec![Ino::ROOT],
             home: Vec::new(),
+            created: None,
+            original: None,
             log: None,
             lockable: None,
             lock_file: None,
@@ -163,6 +168,7 @@ impl Process {
         match (act, saw) {
             (Act::Create { name: LOG, .. }, Saw::Object(ino)) => self.log = Some(*ino),
             (Act::Create { name: LOG, .. }, _) => self.script.push_front(act.clone()),
+            (Act::Create { exclusive: true, .. }, Saw::Object(ino)) => self.created = Some(*ino),
             (Act::Lookup { name, .. }, Saw::Object(ino)) if *name > LOG => self.home = vec![*ino],
             (Act::Mkdir { dir, .. }, Saw::Object(ino)) => {
                 remember(&mut self.dirs, *ino);
