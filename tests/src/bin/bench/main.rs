@@ -15,7 +15,7 @@ mod report;
 mod workloads;
 
 use baton::{Baton, Distance};
-use baton_tests::harness::Memfs;
+use baton_tests::harness::{Memfs, Up, folder};
 use clap::Parser;
 use processors::await_quiet;
 use report::Column;
@@ -55,6 +55,9 @@ struct Arguments {
     /// Show the median and the 99th percentile of one operation's time as well.
     #[arg(long)]
     verbose: bool,
+    /// Start `baton up` of this build with two mounts: all in one process, without a network.
+    #[arg(long)]
+    with_up: bool,
     /// Start three nodes and two mounts of this build, with these options of `baton mount -o`. May be repeated.
     #[arg(long, value_name = "OPTIONS", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     with_baton: Vec<String>,
@@ -87,6 +90,10 @@ struct Set {
 impl Set {
     fn single(name: &str, dir: &Path) -> Set {
         Set { name: name.into(), dir: dir.into(), other: None, baton: None, is_temporary: false }
+    }
+
+    fn of_up(up: &Up) -> Set {
+        Set { other: Some(up.dir(1).into()), is_temporary: true, ..Set::single("baton up", up.dir(0)) }
     }
 
     fn of_baton(options: &str, distance: Option<&Distance>) -> Set {
@@ -127,12 +134,14 @@ fn main() -> ExitCode {
 fn run(arguments: Arguments) -> io::Result<bool> {
     let distance = arguments.round_trip.map(Duration::from_millis).map(Distance::new).transpose()?;
     let memfs = arguments.with_memfs.then(|| Memfs::start(None));
-    let mut sets = Vec::from_iter(arguments.with_baton.iter().map(|options| Set::of_baton(options, distance.as_ref())));
+    let up = arguments.with_up.then(|| Up::start(&folder("up"), 2));
+    let mut sets = Vec::from_iter(up.as_ref().map(Set::of_up));
+    sets.extend(arguments.with_baton.iter().map(|options| Set::of_baton(options, distance.as_ref())));
     sets.extend(arguments.sets);
     sets.extend(arguments.with_local.map(|dir| Set::single("local", &dir)));
     sets.extend(memfs.as_ref().map(|memfs| Set { is_temporary: true, ..Set::single("memfs", memfs.dir()) }));
     if sets.is_empty() {
-        return Err(io::Error::other("nothing to measure: give NAME=DIR, --with-baton, --with-local or --with-memfs"));
+        return Err(io::Error::other("nothing to measure: give NAME=DIR, or an option like --with-baton"));
     }
     let sizes = Sizes { n: arguments.n.max(4), bytes: arguments.size_mib.max(1) << 20 };
     let settle = Duration::from_secs(arguments.settle);

@@ -18,8 +18,9 @@ pub(crate) type Script = &'static [(&'static str, &'static str)];
 
 pub(crate) const WRITING: Script = &[
     ("untar", "tar xf $INPUT/tree.tar"),
-    ("ls -lR, other mount", "ls -lR $OTHER/tree"),
     ("cp -r", "cp -r tree copy"),
+    ("ls -lR, other mount", "ls -lR $OTHER/tree"),
+    ("cp -r, shared tree", "cp -r tree second"),
     ("git add, commit", "cd copy; git init -q; git add .; git commit -qm first"),
     ("git clone", "git clone -q $INPUT/tree clone"),
     ("rm -rf", "rm -rf tree"),

@@ -50,8 +50,9 @@ fn two_directories_that_are_not_one_tree_are_refused() {
 #[test]
 fn whole_programs_are_timed() {
     let dir = tempfile::tempdir().unwrap();
-    for (mode, row) in [("--programs", "untar"), ("--reading", "git status, again")] {
-        let output = bench(&[mode, "--with-local", dir.path().to_str().unwrap()]);
+    let local = format!("--with-local={}", dir.path().display());
+    for (mode, set, row) in [("--programs", "--with-up", "untar"), ("--reading", &local, "git status, again")] {
+        let output = bench(&[mode, set]);
         assert!(String::from_utf8_lossy(&output.stdout).contains(row), "{output:?}");
     }
 }
