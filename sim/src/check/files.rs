@@ -1,7 +1,7 @@
 //! Checks that every file's content behaves like one register of bytes: each read returns exactly what the writes
 //! before it left. Files between which bytes were copied are checked together.
 
-use super::data::{WriteId, are_from};
+use super::data::{self, WriteId};
 use super::history::{Act, History, Record, Saw};
 use super::linear::{Call, Model, judge};
 use baton_core::types::Ino;
@@ -134,7 +134,7 @@ impl File {
         pieces.iter().all(|piece| {
             let part = &seen[at..at + piece.len as usize];
             at += piece.len as usize;
-            are_from(piece.id, piece.at, part)
+            data::are_from(piece.id, piece.at, part)
         })
     }
 }
@@ -221,14 +221,13 @@ fn after(file: &File, group: &Group, record: &Record) -> Option<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::data::whole;
 
     #[test]
     fn a_copy_must_not_show_a_later_write_to_its_source() {
         let (source, ino) = (Ino(2), Ino(3));
         let write = |id| (Act::Write { ino: source, at: Some(0), len: 4, id }, Saw::Done);
         let may_show = |id| {
-            let read = (Act::Read { ino, offset: 0, len: 9 }, Saw::Bytes(whole(id, 4).into()));
+            let read = (Act::Read { ino, offset: 0, len: 9 }, Saw::Bytes(data::whole(id, 4).into()));
             let mut history = History::default();
             for ((act, saw), at) in
                 [write(7), (Act::Copy { source, ino }, Saw::Copied(4)), write(8), read].into_iter().zip(0..)
@@ -243,7 +242,7 @@ mod tests {
 
     #[test]
     fn pieces_are_cut_and_put() {
-        let byte = |id, at| (0..=u8::MAX).find(|byte| are_from(id, at, &[*byte])).unwrap();
+        let byte = |id, at| (0..=u8::MAX).find(|byte| data::are_from(id, at, &[*byte])).unwrap();
         let file = File::default().put(4, vec![Piece { len: 4, id: 7, at: 0 }]);
         assert_eq!(file.size(), 8);
         let file = file.put(6, vec![Piece { len: 1, id: 9, at: 0 }]);
