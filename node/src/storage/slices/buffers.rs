@@ -35,6 +35,12 @@ impl Buffers {
     }
 }
 
+/// Whether the kernel gives huge pages to a process that asks for them. Many database servers have that switched off.
+pub(super) fn has_huge_pages() -> bool {
+    let setting = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/enabled");
+    setting.is_ok_and(|setting| !setting.contains("[never]"))
+}
+
 fn aligned(memory: &[u8]) -> Range<usize> {
     let start = memory.as_ptr().addr().wrapping_neg() % HUGE_PAGE;
     start..start + BUFFER

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use rustix::fs::{Mode, OFlags};
 use std::collections::HashSet;
 use std::fs::File;
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -40,8 +41,8 @@ pub(super) fn write<'d>(
     offset: u64,
     records: impl Iterator<Item = (SliceId, Location, &'d Summed)>,
     buffers: &Buffers,
-) -> Option<()> {
-    let (file, mut buffer) = (open(path, OFlags::WRONLY)?, buffers.take()?);
+) -> io::Result<()> {
+    let (file, mut buffer) = (open(path, OFlags::WRONLY)?, buffers.take().ok_or(io::ErrorKind::OutOfMemory)?);
     let (memory, mut end) = (buffer.as_mut(), 0);
     for (id, location, data) in records {
         let padded = end + room(location.len) as usize;
@@ -52,12 +53,12 @@ pub(super) fn write<'d>(
         memory[end..padded].fill(0);
         end = padded;
     }
-    file.write_all_at(&memory[..end], offset).ok()
+    file.write_all_at(&memory[..end], offset)
 }
 
 /// Reads a whole record from the disk, and returns its data if all of it is sound. The data keeps its buffer.
 pub(super) fn read(path: &Path, id: SliceId, location: Location, buffers: &Buffers) -> Option<Summed> {
-    let (mut buffer, file) = (buffers.take()?, open(path, OFlags::RDONLY)?);
+    let (mut buffer, file) = (buffers.take()?, open(path, OFlags::RDONLY).ok()?);
     let start = record::data_start(location.len) as usize;
     let data = start..start + location.len as usize;
     let read = file.read_at(&mut buffer.as_mut()[..room(location.len) as usize], location.offset()).ok()?;
@@ -65,8 +66,8 @@ pub(super) fn read(path: &Path, id: SliceId, location: Location, buffers: &Buffe
     Summed::with(Bytes::from_owner(buffer).slice(data), header.sums).filter(Summed::is_whole)
 }
 
-fn open(path: &Path, access: OFlags) -> Option<File> {
-    rustix::fs::open(path, access | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty()).ok().map(File::from)
+fn open(path: &Path, access: OFlags) -> io::Result<File> {
+    Ok(rustix::fs::open(path, access | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty())?.into())
 }
 
 /// The long slices that were read or cached lately. Only these are read through the page cache, so a file that is read

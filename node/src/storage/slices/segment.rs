@@ -2,7 +2,7 @@
 //!
 //! Invariant: only zeros follow the end. So a failed write leaves nothing that a scan could take for a record.
 
-use super::buffers::{BUFFER, Buffers};
+use super::buffers::{BUFFER, Buffers, has_huge_pages};
 use super::direct;
 use super::files::{drop_pages, punch};
 use super::location::{ALIGN, Location};
@@ -13,7 +13,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 /// The length of the zeros that are written ahead of short records. A write into zeros syncs twice as fast as one that
 /// makes the file longer (74 against 161 us for 4 KiB).
@@ -50,7 +50,7 @@ pub(super) struct Segment {
     pub(super) end: u64,
     /// The end of the zeros that were written ahead.
     filled: u64,
-    /// Whether a direct write has failed. The next attempt is made in the next segment.
+    /// Whether a direct write has failed, or would be slow. The next attempt is made in the next segment.
     refuses_direct: bool,
     /// The offsets and lengths of unsynced records that are in the page cache only for that reason.
     unwanted: Vec<(u64, u64)>,
@@ -58,7 +58,7 @@ pub(super) struct Segment {
 
 impl Segment {
     pub(super) fn new(number: u32, file: Arc<File>, end: u64) -> Segment {
-        Segment { number, file, end, filled: end, refuses_direct: false, unwanted: Vec::new() }
+        Segment { number, file, end, filled: end, refuses_direct: !has_huge_pages(), unwanted: Vec::new() }
     }
 
     /// Writes slices without syncing them. Returns the outcome for each.
@@ -86,7 +86,12 @@ impl Segment {
         let start = self.end;
         let locations = Vec::from_iter(slices.iter().map(|slice| self.reserve(slice)));
         let records = slices.iter().zip(&locations).map(|(slice, location)| (slice.id, *location, &slice.data));
-        if direct::write(path, start, records, buffers).is_none() {
+        if let Err(error) = direct::write(path, start, records, buffers) {
+            static LOGGED: Once = Once::new();
+            LOGGED.call_once(|| {
+                let path = path.display();
+                tracing::info!("no direct I/O to {path}: {error}; the page cache is used. This is logged only once");
+            });
             self.refuses_direct = true;
             self.abandon_from(start);
             return Vec::new();
