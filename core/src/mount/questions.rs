@@ -160,8 +160,10 @@ impl MountMachine {
         if !list.attrs || self.delegations.are_none() || self.copies.is_nearly_full() {
             return;
         }
+        let holds_dir = self.delegations.records.holds(list.ino);
         for file in entries.iter().filter(|entry| entry.kind != Kind::Directory) {
-            if self.copies.cache.is_listed(&Object::Entry(list.ino, file.name.clone()), file.ino) {
+            let is_delegated = holds_dir || self.delegations.records.holds(file.ino);
+            if !is_delegated || self.copies.cache.is_listed(&Object::Entry(list.ino, file.name.clone()), file.ino) {
                 continue;
             }
             self.cover_name(list.ino, &file.name);

@@ -22,7 +22,7 @@ pub struct ReadDir {
 impl Step for ReadDir {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, _cred: &Cred) -> Run<Answer> {
         txn.dir(self.ino)?;
-        let max = (self.max as usize).clamp(1, LISTING_MAX);
+        let max = self.page_len();
         let (from, to) = self.range();
         let mut places = txn.range(&from, &to, max + 1)?;
         let end = places.len() <= max;
@@ -36,6 +36,11 @@ impl Step for ReadDir {
 }
 
 impl ReadDir {
+    /// Returns the most entries in the answer.
+    pub(crate) fn page_len(&self) -> usize {
+        (self.max as usize).clamp(1, LISTING_MAX)
+    }
+
     /// Returns the range of keys under which the entries after the cookie are stored.
     pub(crate) fn range(&self) -> (Key, Key) {
         // Cookies are stored in descending order. For cookie 0 the subtraction wraps around to the highest one.

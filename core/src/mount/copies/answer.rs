@@ -2,10 +2,10 @@
 
 use super::cache::Cache;
 use crate::meta::ops::ReadDir;
-use crate::meta::{Answer, Fault, Key, Query, Step, Stop, Store, Txn, Value, object_of};
+use crate::meta::{Answer, DirEntry, Entry, Fault, Key, Query, Step, Stop, Store, Txn, Value, object_of};
 use crate::mount::records::Records;
 use crate::session::Reply;
-use crate::types::{Cred, Errno, Object, Stamp};
+use crate::types::{Cred, Errno, Ino, Kind, Object, Stamp};
 
 /// A store that knows the delegated objects, and of others only what was read for the same question.
 struct Known<'c> {
@@ -51,6 +51,32 @@ fn shorter(cache: &Cache, query: &Query) -> Option<Query> {
 pub(super) fn answer(cache: &Cache, own: &Records, cred: &Cred, query: &Query) -> Option<Reply> {
     let shorter = shorter(cache, query);
     let query = shorter.as_ref().unwrap_or(query);
+    let Some(page) = copied_page(cache, own, query) else { return run(cache, own, cred, query) };
+    debug_assert_eq!(Some(&page), run(cache, own, cred, query).as_ref());
+    Some(page)
+}
+
+/// Returns a page of a listing that shows nothing delegated. This is a shortcut of [`run`], which would copy each key
+/// and value several times.
+fn copied_page(cache: &Cache, own: &Records, query: &Query) -> Option<Reply> {
+    let Query::ReadDir(list @ ReadDir { attrs: true, .. }) = query else { return None };
+    let inode = |ino| cache.inode(ino).filter(|_| !own.holds(ino));
+    inode(list.ino).filter(|dir| dir.kind == Kind::Directory && dir.parent != Ino::NOWHERE)?;
+    let (max, (from, _)) = (list.page_len(), list.range());
+    let rest = cache.listing_from(&from).find(|rest| rest.is_last || rest.len() > max)?;
+    let mut entries = Vec::with_capacity(rest.len().min(max));
+    for (cookie, name) in rest.names().take(max) {
+        let &Entry { ino, kind, .. } = cache.entry(list.ino, name)?;
+        entries.push(DirEntry { cookie, name: name.clone(), ino, kind, attr: None });
+    }
+    // In a loop of their own, the cache misses of several files overlap.
+    for entry in &mut entries {
+        entry.attr = Some(inode(entry.ino)?.attr(entry.ino));
+    }
+    Some(Reply::Done(Answer::Listing { entries, end: rest.len() <= max }))
+}
+
+fn run(cache: &Cache, own: &Records, cred: &Cred, query: &Query) -> Option<Reply> {
     let records = Known { cache, own, query };
     let mut txn = Txn::new(&records, Stamp::default());
     match query.run(&mut txn, cred) {
@@ -77,7 +103,7 @@ mod tests {
     use crate::meta::Recording;
     use crate::meta::testing::World;
     use crate::mount::copies::held::Times;
-    use crate::types::{Cookie, Ino};
+    use crate::types::Cookie;
 
     fn page(after: Cookie, max: u32) -> Query {
         ReadDir { ino: Ino::ROOT, after, max, attrs: true }.into()

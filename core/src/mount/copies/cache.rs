@@ -6,7 +6,7 @@ use super::listed::Listed;
 use super::page::Rest;
 use crate::limits::FORGOTTEN_AT_ONCE;
 use crate::meta::{Entry, Fact, Inode, Key, Record, Value};
-use crate::types::{Cookie, Ino, Object};
+use crate::types::{Cookie, Ino, Name, Object};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Range;
@@ -70,7 +70,11 @@ impl Cache {
     /// Returns the object that a name stands for, if there is a copy of the name.
     pub(crate) fn found_by(&self, entry: &Object) -> Option<Ino> {
         let Object::Entry(dir, name) = entry else { return None };
-        self.listed.entry(*dir, name).or_else(|| self.held.get(entry)?.entry()).map(|entry| entry.ino)
+        self.entry(*dir, name).map(|entry| entry.ino)
+    }
+
+    pub(super) fn entry(&self, dir: Ino, name: &Name) -> Option<&Entry> {
+        self.listed.entry(dir, name).or_else(|| self.held.get(&Object::Entry(dir, name.clone()))?.entry())
     }
 
     pub(crate) fn inode(&self, ino: Ino) -> Option<&Inode> {

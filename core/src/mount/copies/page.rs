@@ -55,6 +55,10 @@ impl Rest<'_> {
         self.names.len()
     }
 
+    pub(super) fn names(&self) -> impl Iterator<Item = (Cookie, &Name)> {
+        self.names.iter().map(|(Reverse(cookie), name)| (*cookie, name))
+    }
+
     /// Returns the first names as the state has them.
     pub(super) fn pairs(&self, max: usize) -> Vec<(Key, Value)> {
         let pair = |(place, name): &(_, Name)| (Key::Listing(self.dir, *place), Value::Listing(name.clone()));
