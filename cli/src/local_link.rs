@@ -5,18 +5,20 @@ use baton_core::meta::Query;
 use baton_core::mount::{Input, SliceFault, SlicePart};
 use baton_core::session::{Reply, ToNode};
 use baton_core::types::{Cred, Ino, NodeId, SliceId};
-use baton_fs_mount::{Client, Link, OnParts, OnPlaced};
+use baton_fs_mount::{Claim, Client, Link, OnParts, OnPlaced, Prefetched};
 use baton_node::{MountConn, NodeHandle};
 use baton_proto::Summed;
 use bytes::Bytes;
 use std::cell::Cell;
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
 /// The interval at which the link looks whether the mount's node still leads, or runs at all.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const STATUS_PATIENCE: Duration = Duration::from_millis(200);
+/// The most parts that are fetched ahead. They occupy the node's few buffers for direct I/O.
+const AHEAD_MAX: usize = 10;
 
 thread_local! {
     /// Whether this is a node's thread. It brings the node's answers to the mount, and must never wait for a disk.
@@ -26,6 +28,7 @@ thread_local! {
 pub(crate) struct LocalLink {
     nodes: Vec<NodeHandle>,
     attached: Mutex<Option<(NodeId, MountConn)>>,
+    prefetched: Mutex<Prefetched>,
     bulk: Handle,
     /// Whether all reads of slices take turns with the others from the node's disk.
     takes_turns: bool,
@@ -42,10 +45,12 @@ impl LocalLink {
     }
 
     fn begin(client: &Arc<Client>, nodes: Vec<NodeHandle>, bulk: Handle, takes_turns: bool) -> Arc<LocalLink> {
-        let link = Arc::new(LocalLink { nodes, attached: Mutex::new(None), bulk: bulk.clone(), takes_turns });
+        let prefetched = Mutex::new(Prefetched::new(AHEAD_MAX, u64::MAX));
+        let link =
+            Arc::new(LocalLink { nodes, attached: Mutex::new(None), prefetched, bulk: bulk.clone(), takes_turns });
         client.set_link(link.clone());
         let (link_there, client_there) = (Arc::downgrade(&link), Arc::downgrade(client));
-        bulk.spawn(follow_leader(link_there, client_there));
+        bulk.spawn(maintain(link_there, client_there));
         link
     }
 
@@ -76,11 +81,12 @@ impl LocalLink {
     }
 }
 
-/// Keeps the mount attached to the leader, which answers without asking another node.
-async fn follow_leader(link: Weak<LocalLink>, client: Weak<Client>) {
+/// Keeps the mount attached to the leader, which answers without asking another node. Also frees unread parts.
+async fn maintain(link: Weak<LocalLink>, client: Weak<Client>) {
     loop {
         {
             let (Some(link), Some(client)) = (link.upgrade(), client.upgrade()) else { return };
+            unpoisoned(link.prefetched.lock()).sweep(Instant::now());
             let mut leader = None;
             for node in &link.nodes {
                 // A node that hangs at its disk must not keep the mount from the others.
@@ -131,18 +137,28 @@ impl Link for LocalLink {
         let Some(node) = self.node() else { return done(Err(SliceFault::Unreachable)) };
         parts.iter().for_each(|part| node.meter().read(part.len));
         let slices = node.slices().clone();
+        let claim = |part| (unpoisoned(self.prefetched.lock()).claim(&part, Instant::now()), part);
+        let parts = Vec::from_iter(parts.into_iter().map(claim));
         // Most often every part is on this node's disk or in its memory. Then no other thread needs to wake up.
-        let here = || -> Result<Vec<Bytes>, SliceFault> {
-            parts.iter().map(|part| slices.get_here(part).map(Summed::into_data)).collect()
+        let here = |(claim, part): &(Option<Claim>, SlicePart)| match claim {
+            Some(claim) => claim.now(),
+            None => slices.get_here(part).ok().map(Summed::into_data),
         };
         if !(self.takes_turns || IS_A_NODES.get())
-            && let Ok(here) = here()
+            && parts.iter().flat_map(|(claim, _)| claim).all(|claim| claim.now().is_some())
+            && let Some(here) = parts.iter().map(here).collect()
         {
             return done(Ok(here));
         }
         self.bulk.spawn(async move {
             let mut got = Vec::with_capacity(parts.len());
-            for part in parts {
+            for (claim, part) in parts {
+                if let Some(claim) = claim
+                    && let Some(bytes) = claim.wait().await
+                {
+                    got.push(bytes);
+                    continue;
+                }
                 match slices.get(part).await {
                     Ok(bytes) => got.push(bytes.into_data()),
                     Err(fault) => return done(Err(fault)),
@@ -150,5 +166,13 @@ impl Link for LocalLink {
             }
             done(Ok(got));
         });
+    }
+
+    /// Fetches only parts of files that are too large to keep. The others are probably in the page cache.
+    fn prefetch(&self, part: SlicePart, keep: bool) {
+        let Some(node) = self.node().filter(|_| !keep && !self.takes_turns) else { return };
+        let Some(tell) = unpoisoned(self.prefetched.lock()).add(&part, Instant::now()) else { return };
+        let slices = node.slices().clone();
+        self.bulk.spawn(async move { tell.send_replace(slices.get(part).await.ok().map(Summed::into_data)) });
     }
 }

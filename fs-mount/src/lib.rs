@@ -19,6 +19,7 @@ mod link;
 pub mod metrics;
 mod node;
 mod poison;
+mod prefetched;
 pub mod tree;
 mod watch;
 
@@ -26,4 +27,5 @@ pub use client::{Calls, Client, ClientOptions};
 pub use fence::end_session;
 pub use grpc::{GrpcLink, GrpcOptions, Moves};
 pub use link::{Link, OnParts, OnPlaced};
+pub use prefetched::{Claim, Prefetched};
 pub use watch::{NotWatched, Watch};

@@ -5,7 +5,6 @@
 //! also moves to a node that serves the mount better: see [`choice`].
 
 mod choice;
-mod prefetched;
 mod slices;
 mod stream;
 

@@ -1,8 +1,8 @@
 //! Carries slices between a mount and its node, on a connection of their own.
 
-use super::prefetched::{Claim, Prefetched};
 use crate::link::{OnParts, OnPlaced};
 use crate::poison::unpoisoned;
+use crate::prefetched::{Claim, Prefetched};
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::{Ino, SliceId};
 use baton_proto::{GetSlice, PutSlice, SlicesClient, Summed};
@@ -18,6 +18,8 @@ use tonic::transport::Channel;
 const PUTS_MAX: usize = 16;
 /// The most parts that are fetched ahead at once: half of the requests that a guest may have by default.
 const PREFETCHES_MAX: usize = 16;
+/// The most parts that wait for their readers: enough for two readers of files whose slices are of the smallest size.
+const PREFETCHED_MAX: usize = 256;
 /// The memory that a cached part takes in addition to its bytes.
 const CACHED_BESIDE: u32 = 256;
 /// A part smaller than this is copied out of its receive buffer. Otherwise the small part would keep the whole buffer
@@ -51,7 +53,7 @@ impl Slices {
             .weigher(|_: &PartKey, bytes: &Bytes| bytes.len() as u32 + CACHED_BESIDE)
             .max_capacity(cache_bytes / 4 * 3)
             .build();
-        let prefetched = Mutex::new(Prefetched::new(cache_bytes / 4));
+        let prefetched = Mutex::new(Prefetched::new(PREFETCHED_MAX, cache_bytes / 4));
         let [puts, prefetches] = [PUTS_MAX, PREFETCHES_MAX].map(|max| Arc::new(Semaphore::new(max)));
         Slices { bulk, puts, prefetches, cache, prefetched, runtime }
     }
