@@ -488,6 +488,10 @@ impl Caller for Calls {
         self.0.lock().is_trivial_close(ino, handle)
     }
 
+    fn has_lost(&self, ino: Ino) -> bool {
+        self.0.lock().has_lost(ino)
+    }
+
     fn writes_through(&self) -> bool {
         self.0.lock().durable() == Durable::Op
     }

@@ -1,5 +1,6 @@
 //! Programs on a real mount, whose file system is in this process.
 
+mod group_commit;
 mod rights;
 mod support;
 

@@ -221,6 +221,11 @@ impl MountMachine {
         !self.locks.may_hold(ino) && self.handles.written_by(handle).is_none_or(is_idle)
     }
 
+    /// Whether an `fsync` of this file has to fail, because changes of it were lost.
+    pub fn has_lost(&self, ino: Ino) -> bool {
+        self.delegations.losses.has(ino, Report::Sync)
+    }
+
     /// Whether no other mount can change a file before the kernel has forgotten its pages.
     pub fn protects_pages(&self, ino: Ino) -> bool {
         self.kernel.covers(ino, CallId(0), self.now, &self.copies)

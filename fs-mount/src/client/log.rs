@@ -4,7 +4,7 @@ use baton_core::mount::Slow;
 use baton_core::types::Ino;
 
 pub(super) fn slow(Slow { what, about, waits_for, since, gives_up }: Slow) {
-    let (seconds, inode) = (since / 1_000_000, about.map(|ino| ino.0));
+    let (seconds, inode) = (since / 1_000_000, about.filter(|ino| *ino != Ino::NOWHERE).map(|ino| ino.0));
     if gives_up {
         tracing::error!(what, inode, seconds, "gave up waiting for {waits_for}: the program gets ETIMEDOUT");
     } else {

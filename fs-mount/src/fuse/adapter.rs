@@ -7,6 +7,7 @@ use super::convert::{
     Opening, fallocate_how, file_name, lock_type, mknod_kind, opening, permissions, seek_for, set_time, xattr_how,
     xattr_name,
 };
+use super::group_commit::GroupCommit;
 use super::lock_kind::lock_kind;
 use super::polling::Polling;
 use super::room::Room;
@@ -36,6 +37,7 @@ pub struct Adapter<C: Caller> {
     expires_names: Arc<AtomicBool>,
     writes_through: bool,
     parallel_writes: bool,
+    pub(super) group_commit: Option<Arc<GroupCommit>>,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
 }
@@ -43,7 +45,9 @@ pub struct Adapter<C: Caller> {
 impl<C: Caller> Adapter<C> {
     pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, .. }: &MountOptions) -> Self {
         let (expires_names, room, polling) = Default::default();
-        Adapter { writes_through: caller.writes_through(), parallel_writes, caller, root, expires_names, room, polling }
+        let writes_through = caller.writes_through();
+        let group_commit = (parallel_writes && !writes_through).then(Arc::default);
+        Adapter { caller, root, expires_names, writes_through, parallel_writes, group_commit, room, polling }
     }
 
     /// Returns a flag that says whether the kernel can revalidate a cached name without dropping it first (Linux 6.2).
@@ -54,6 +58,10 @@ impl<C: Caller> Adapter<C> {
 
     /// Begins a call. If it ends at once, the program's next request is near.
     fn call(&self, who: Who, call: Call, done: OnDone) {
+        let done = match &self.group_commit {
+            Some(group) => group.watch(who, &call, done),
+            None => done,
+        };
         let under_way = Arc::new(());
         let watched = Arc::downgrade(&under_way);
         let done = move |result, kept| {
@@ -381,7 +389,14 @@ impl<C: Caller> Filesystem for Adapter<C> {
             // The kernel takes this for success, and asks no more. It locks the file against all writers while it asks.
             return reply.error(fuser::Errno::ENOSYS);
         }
-        self.carry(request, Ok(Call::Sync { ino: self.root.ino(number) }), reply, answer::empty);
+        let ino = self.root.ino(number);
+        if self.group_commit.as_ref().is_some_and(|group| group.begin_sync(who(request), ino))
+            && !self.caller.has_lost(ino)
+        {
+            reply.ok();
+            return self.polling.await_request();
+        }
+        self.carry(request, Ok(Call::Sync { ino }), reply, answer::empty);
     }
 
     /// Closes an open file. This also releases its locks, whether or not the kernel asks for that.

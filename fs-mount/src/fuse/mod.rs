@@ -30,6 +30,7 @@ mod check;
 mod convert;
 mod error;
 mod features;
+mod group_commit;
 mod helper;
 mod kernel;
 mod listing;
@@ -67,6 +68,11 @@ pub trait Caller: Send + Sync + 'static {
 
     /// Whether closing a descriptor of this open file has no effect, so that it needs no call.
     fn is_trivial_close(&self, _ino: Ino, _handle: Handle) -> bool {
+        false
+    }
+
+    /// Whether an `fsync` of this file has to fail, because changes of it were lost.
+    fn has_lost(&self, _ino: Ino) -> bool {
         false
     }
 

@@ -59,12 +59,17 @@ pub fn mount<C: Caller>(
     let failed = |source| MountError::Mount { path: path.clone(), source };
     let adapter = Adapter::new(caller.clone(), options);
     let expires_names = adapter.expires_names();
-    let (room, polling) = (adapter.room.clone(), adapter.polling.clone());
+    let (room, polling, group_commit) = (adapter.room.clone(), adapter.polling.clone(), adapter.group_commit.clone());
     let session = Session::new(adapter, &path, &options.config(threads)).map_err(failed)?;
     let device = || session.as_fd().try_clone_to_owned().map_err(failed);
     room.watch(device()?);
     polling.watch(device()?, threads);
     caller.mounted(device()?, options.root, expires_names.load(Ordering::Relaxed)).map_err(failed)?;
+    if let Some(group) = group_commit
+        && let Some(number) = mountinfo::device_of(&path)
+    {
+        group.observe(caller, number).map_err(failed)?;
+    }
     read_further_ahead(&path);
     let end = Arc::new(End::default());
     let told = end.clone();

@@ -195,9 +195,12 @@ impl Fs {
 
     /// Mounts this file system. There may be other mounts of it.
     pub(crate) fn of(caller: Arc<impl Caller>) -> Fs {
+        Fs::with(caller, &MountOptions { suid: true, dev: true, ..MountOptions::default() })
+    }
+
+    pub(crate) fn with(caller: Arc<impl Caller>, options: &MountOptions) -> Fs {
         let dir = tempfile::tempdir().unwrap();
-        let options = MountOptions { suid: true, dev: true, ..MountOptions::default() };
-        let mounted = mount(caller, dir.path(), &options, 4).unwrap();
+        let mounted = mount(caller, dir.path(), options, 4).unwrap();
         Fs { mounted, _mountpoint: dir }
     }
 
