@@ -4,12 +4,13 @@ use super::TRIES_FOR;
 use super::ahead::{held_file, is_delegated, mount};
 use baton_tests::harness::load::Stops;
 use baton_tests::harness::{
-    Cluster, Delay, Mount, Narrow, Place, eventually, eventually_ok, number_from_env, sh, sized, sum_without,
+    Cluster, Delay, Mount, Narrow, Place, Up, eventually, eventually_ok, folder, number_from_env, sh, sized,
+    sum_without,
 };
 use rustix::fs::OFlags;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 fn metric(mount: &Mount, name: &str) -> u64 {
@@ -272,4 +273,44 @@ fn writers_to_one_file_do_not_wait_for_each_other() {
         (at_once > Some(4)).then_some(()).ok_or(format!("most writes are under way at once, and not {at_once:?}"))
     });
     assert_eq!(std::fs::read(mount.path("image")).unwrap(), [0, 1, 2, 3, 4, 5, 6, 7]);
+}
+
+#[test]
+fn a_killed_mount_loses_no_synced_write_of_many_writers_to_one_file() {
+    let cluster = Cluster::start();
+    let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(5)).address();
+    let mut mount = Mount::start_with(&far, &["-o", "parallel_writes,stay", "--metrics", "127.0.0.1:0"]);
+    let (file, synced) = (&held_file(&cluster, &mount, "image", OFlags::empty()), [const { AtomicU8::new(0) }; 16]);
+    // A held file is open for appending.
+    rustix::fs::fcntl_setfl(file, OFlags::empty()).unwrap();
+    file.write_all_at(&[0; 16], 0).unwrap();
+    std::thread::scope(|scope| {
+        for (at, synced) in (0..).zip(&synced) {
+            let saves = move |round: &u8| file.write_all_at(&[*round], at).and_then(|()| file.sync_data()).is_ok();
+            scope.spawn(move || (1..=255).take_while(saves).for_each(|round| synced.store(round, Ordering::SeqCst)));
+        }
+        eventually("ten rounds", TRIES_FOR, || synced.iter().all(|one| one.load(Ordering::SeqCst) >= 10).then_some(()));
+        mount.process().kill();
+    });
+    let (found, synced) = (std::fs::read(cluster.mount().path("image")).unwrap(), synced.map(AtomicU8::into_inner));
+    assert!((0..16).all(|at| found[at] >= synced[at]), "found {found:?}, synced {synced:?}");
+}
+
+#[test]
+fn a_mount_of_up_sees_a_change_just_ahead_of_its_reads_in_a_large_file() {
+    let up = Up::start(&folder("up"), 2);
+    sh(up.dir(0), "head -c 24M /dev/urandom > large; truncate -s 1G large; sync large");
+    let open = |mount| File::options().read(true).write(true).open(up.dir(mount).join("large")).unwrap();
+    let (writer, reader) = (open(0), open(1));
+    let mut expected = vec![0; 24 << 20];
+    writer.read_exact_at(&mut expected, 0).unwrap();
+    let mut piece = vec![0; 100_000];
+    for at in (0..20 << 20).step_by(piece.len()) {
+        if at == 10_000_000 {
+            expected[12 << 20..][..3].copy_from_slice(b"new");
+            writer.write_all_at(b"new", 12 << 20).unwrap();
+        }
+        reader.read_exact_at(&mut piece, at as u64).unwrap();
+        assert!(expected[at..].starts_with(&piece), "at {at}");
+    }
 }
