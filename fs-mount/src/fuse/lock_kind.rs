@@ -6,6 +6,7 @@
 //! root everywhere, other users for their own programs if the computer allows it (`kernel.yama.ptrace_scope` is 0). If
 //! the kind cannot be seen, the lock becomes [`LockKind::Unknown`], which conflicts with all kinds.
 
+use super::procfs::{self, Syscall};
 use baton_core::meta::locks::LockKind;
 use std::time::{Duration, Instant};
 
@@ -17,32 +18,29 @@ const LOOK_AGAIN: Duration = Duration::from_micros(20);
 pub(super) fn lock_kind(thread: u32) -> LockKind {
     let since = Instant::now();
     loop {
-        match std::fs::read_to_string(format!("/proc/{thread}/syscall")) {
-            Ok(shown) if shown.trim_end() == "running" && since.elapsed() < FALLS_ASLEEP => {
+        match procfs::read(thread, "syscall") {
+            Some(shown) if shown.trim_end() == "running" && since.elapsed() < FALLS_ASLEEP => {
                 std::thread::sleep(LOOK_AGAIN);
             }
-            Ok(shown) => return kind_of(&shown),
-            Err(_) => return LockKind::Unknown,
+            Some(shown) => return kind_of(&shown),
+            None => return LockKind::Unknown,
         }
     }
 }
 
-/// Returns the kind of lock that a thread's system call asks for. `shown` has the call's number in decimal, then its
-/// arguments in hexadecimal. On other architectures the numbers below mean other calls, but a thread that waits for a
-/// lock is in none of those.
+/// Returns the kind of lock that a thread's system call asks for. On other architectures the numbers below mean other
+/// calls, but a thread that waits for a lock is in none of those.
 fn kind_of(shown: &str) -> LockKind {
     /// The bit that x32 programs add to the numbers of their calls.
     const X32: u32 = 0x4000_0000;
     const F_OFD_SETLK: u32 = 37;
     const F_OFD_SETLKW: u32 = 38;
-    let mut words = shown.split_ascii_whitespace();
-    let call = words.next().and_then(|number| number.parse::<u32>().ok()).map(|number| number & !X32);
-    let second = words.nth(1).and_then(|word| u64::from_str_radix(word.trim_start_matches("0x"), 16).ok());
-    match (call, second.map(|argument| argument as u32)) {
+    let Some(Syscall { number, arguments: [_, command] }) = Syscall::parse(shown) else { return LockKind::Unknown };
+    match (number & !X32, command) {
         // x86_64; ARM and RISC-V of 64 bits; 32 bits, POWER and s390x.
-        (Some(73 | 32 | 143), _) => LockKind::Flock,
-        (Some(72 | 25 | 55 | 221), Some(F_OFD_SETLK | F_OFD_SETLKW)) => LockKind::OpenFile,
-        (Some(72 | 25 | 55 | 221), Some(_)) => LockKind::Process,
+        (73 | 32 | 143, _) => LockKind::Flock,
+        (72 | 25 | 55 | 221, F_OFD_SETLK | F_OFD_SETLKW) => LockKind::OpenFile,
+        (72 | 25 | 55 | 221, _) => LockKind::Process,
         _ => LockKind::Unknown,
     }
 }

@@ -39,6 +39,7 @@ mod mounted;
 mod mountinfo;
 mod options;
 mod polling;
+mod procfs;
 mod room;
 mod root;
 mod source;

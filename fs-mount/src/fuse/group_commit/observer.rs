@@ -1,41 +1,26 @@
 //! Finds out in `/proc` whether a thread waits for a file's lock in `fsync`. Without the right to trace the thread, or
 //! if the kernel does not name the function in which it sleeps, the answer is no.
 
+use crate::fuse::procfs::{Syscall, leads_to, read};
 use baton_core::mount::Thread;
 use baton_core::types::Ino;
 use nix::libc::{SYS_fdatasync, SYS_fsync};
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
-use std::fs::File;
-use std::io::Read;
 
 /// Whether the thread is in an `fsync` of this file whose request the mount had not got when this function began.
 ///
 /// `wchan` shows `fuse_fsync` only before a call sends its request. So `syscall` shows that call or a later one. It is
 /// read twice, because the descriptor may stand for another file once the call has ended.
 pub(super) fn waits_to_sync(Thread(thread): Thread, device: &str, file: Ino) -> bool {
-    let synced = || {
-        read(thread, "wchan").filter(|function| function == "fuse_fsync")?;
-        let descriptor = || synced_descriptor(&read(thread, "syscall")?);
-        let first = descriptor()?;
-        let its = statx(CWD, format!("/proc/{thread}/fd/{first}"), AtFlags::STATX_DONT_SYNC, StatxFlags::INO).ok()?;
-        (descriptor()? == first).then_some(its)
-    };
-    synced()
-        .is_some_and(|its| its.stx_ino == file.0 && format!("{}:{}", its.stx_dev_major, its.stx_dev_minor) == device)
+    let descriptor = || synced_descriptor(&read(thread, "syscall")?);
+    let is_of_file =
+        |first| leads_to(format!("/proc/{thread}/fd/{first}"), device, file) && descriptor() == Some(first);
+    read(thread, "wchan").is_some_and(|function| function == "fuse_fsync") && descriptor().is_some_and(is_of_file)
 }
 
-/// Returns the beginning of one of a thread's files, with as few system calls as possible.
-fn read(thread: u32, name: &str) -> Option<String> {
-    let mut text = [0; 64];
-    let len = File::open(format!("/proc/{thread}/{name}")).ok()?.read(&mut text).ok()?;
-    String::from_utf8(text[..len].to_vec()).ok()
-}
-
-/// Returns the descriptor of an `fsync` or `fdatasync`. `call` has a call's number, and its arguments in hexadecimal.
-fn synced_descriptor(call: &str) -> Option<u32> {
-    let mut words = call.split(' ');
-    words.next()?.parse().ok().filter(|number| [SYS_fsync, SYS_fdatasync].contains(number))?;
-    u32::from_str_radix(words.next()?.strip_prefix("0x")?, 16).ok()
+/// Returns the descriptor of an `fsync` or `fdatasync`.
+fn synced_descriptor(shown: &str) -> Option<u32> {
+    let Syscall { number, arguments: [descriptor, _] } = Syscall::parse(shown)?;
+    [SYS_fsync as u32, SYS_fdatasync as u32].contains(&number).then_some(descriptor)
 }
 
 #[cfg(test)]
