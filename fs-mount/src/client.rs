@@ -8,7 +8,7 @@
 mod log;
 
 use crate::clock;
-use crate::fuse::{Caller, Forgetting, Kept, Kernel, OnDone, Root, Who, groups_of, is_signalled};
+use crate::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, groups_of, is_signalled};
 use crate::link::{Link, OnParts, OnPlaced};
 use crate::metrics::{Counting, Metrics};
 use crate::poison::unpoisoned;
@@ -20,7 +20,6 @@ use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Errno, Ino, Rights, SessionId, Squash};
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, Hasher, RandomState};
-use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -167,8 +166,8 @@ impl Client {
 
     /// Starts to send the mount's kernel notices about objects that others are going to change. Called once, as soon as
     /// there is a mount.
-    fn set_kernel(self: &Arc<Self>, device: OwnedFd, root: Root, expires_names: bool) -> std::io::Result<()> {
-        let _already = self.kernel.set(Kernel::start(device, root, expires_names, Arc::downgrade(self))?);
+    fn set_kernel(self: &Arc<Self>, device: Device) -> std::io::Result<()> {
+        let _already = self.kernel.set(Kernel::start(device, Arc::downgrade(self))?);
         Ok(())
     }
 
@@ -500,8 +499,8 @@ impl Caller for Calls {
         self.0.rights().squash != Squash::None
     }
 
-    fn mounted(&self, device: OwnedFd, root: Root, expires_names: bool) -> std::io::Result<()> {
-        self.0.set_kernel(device, root, expires_names)
+    fn mounted(&self, device: Device) -> std::io::Result<()> {
+        self.0.set_kernel(device)
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod group_commit;
 mod rights;
+mod sizes;
 mod support;
 
 use baton_core::limits::WAITING_WRITES_BYTES_MAX;

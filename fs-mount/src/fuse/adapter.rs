@@ -7,15 +7,12 @@ use super::convert::{
     Opening, fallocate_how, file_name, lock_type, mknod_kind, opening, permissions, seek_for, set_time, xattr_how,
     xattr_name,
 };
-use super::group_commit::GroupCommit;
 use super::lock_kind::lock_kind;
-use super::polling::Polling;
-use super::room::Room;
-use super::{Caller, Kept, MountOptions, OnDone, Root, Who, features, listing};
+use super::{Adapter, Caller, Kept, OnDone, features, listing};
 use baton_core::limits::COPY_MAX;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
-use baton_core::mount::{Call, Done, Handle};
+use baton_core::mount::{Call, Handle};
 use baton_core::types::Errno;
 use bytes::Bytes;
 use fuser::{
@@ -26,117 +23,8 @@ use fuser::{
 use std::cell::Cell;
 use std::ffi::OsStr;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::SystemTime;
-
-/// A file system for fuser that passes all calls to a [`Caller`].
-pub struct Adapter<C: Caller> {
-    caller: Arc<C>,
-    root: Root,
-    expires_names: Arc<AtomicBool>,
-    writes_through: bool,
-    parallel_writes: bool,
-    pub(super) group_commit: Option<Arc<GroupCommit>>,
-    pub(super) room: Arc<Room>,
-    pub(super) polling: Arc<Polling>,
-}
-
-impl<C: Caller> Adapter<C> {
-    pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, .. }: &MountOptions) -> Self {
-        let (expires_names, room, polling) = Default::default();
-        let writes_through = caller.writes_through();
-        let group_commit = (parallel_writes && !writes_through).then(Arc::default);
-        Adapter { caller, root, expires_names, writes_through, parallel_writes, group_commit, room, polling }
-    }
-
-    /// Returns a flag that says whether the kernel can revalidate a cached name without dropping it first (Linux 6.2).
-    /// The flag is set when the session begins.
-    pub(super) fn expires_names(&self) -> Arc<AtomicBool> {
-        self.expires_names.clone()
-    }
-
-    /// Begins a call. If it ends at once, the program's next request is near.
-    fn call(&self, who: Who, call: Call, done: OnDone) {
-        let done = match &self.group_commit {
-            Some(group) => group.watch(who, &call, done),
-            None => done,
-        };
-        let under_way = Arc::new(());
-        let watched = Arc::downgrade(&under_way);
-        let done = move |result, kept| {
-            done(result, kept);
-            drop(under_way);
-        };
-        self.caller.call(who, call, Box::new(done));
-        if watched.strong_count() == 0 {
-            self.polling.await_request();
-        }
-    }
-
-    /// Runs a call, and has `finish` send the reply. If `call` is an error or the call fails, replies with the error.
-    fn carry<R: Refuse>(
-        &self,
-        request: &Request,
-        call: Result<Call, Errno>,
-        reply: R,
-        finish: impl FnOnce(R, Done) + Send + 'static,
-    ) {
-        self.carry_kept(request, call, reply, move |reply, result, _kept| match result {
-            Ok(done) => finish(reply, done),
-            Err(errno) => reply.refuse(errno),
-        });
-    }
-
-    /// Waits until there is room for `bytes`, and only then builds the call and runs it. The room stays taken until the
-    /// call has ended.
-    fn carry_in_room<R: Refuse>(
-        &self,
-        request: &Request,
-        bytes: usize,
-        reply: R,
-        finish: impl FnOnce(R, Done) + Send + 'static,
-        call: impl FnOnce() -> Result<Call, Errno>,
-    ) {
-        let Some(place) = self.room.take(bytes) else { return reply.refuse(Errno::EIO) };
-        self.carry(request, call(), reply, move |reply, done| {
-            drop(place);
-            finish(reply, done);
-        });
-    }
-
-    /// Returns a `finish` that first runs one more call, and replies with its error if it fails.
-    fn then<R: Refuse>(
-        &self,
-        request: &Request,
-        next: Option<Call>,
-        finish: fn(R, Done),
-    ) -> impl FnOnce(R, Done) + use<R, C> {
-        let (caller, who) = (self.caller.clone(), who(request));
-        move |reply, done| {
-            let Some(next) = next else { return finish(reply, done) };
-            let ended = move |result, _kept| match result {
-                Ok(_) => finish(reply, done),
-                Err(errno) => reply.refuse(errno),
-            };
-            caller.call(who, next, Box::new(ended));
-        }
-    }
-
-    /// Runs a call whose answer the kernel may cache. `finish` also sends the reply if the call fails.
-    fn carry_kept<R: Refuse>(
-        &self,
-        request: &Request,
-        call: Result<Call, Errno>,
-        reply: R,
-        finish: impl FnOnce(R, Result<Done, Errno>, Kept) + Send + 'static,
-    ) {
-        match call {
-            Err(errno) => reply.refuse(errno),
-            Ok(call) => self.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept))),
-        }
-    }
-}
 
 impl<C: Caller> Filesystem for Adapter<C> {
     fn init(&mut self, _request: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
@@ -171,8 +59,11 @@ impl<C: Caller> Filesystem for Adapter<C> {
         }
     }
 
-    fn getattr(&self, request: &Request, number: INodeNo, _fh: Option<FileHandle>, reply: ReplyAttr) {
-        self.carry_kept(request, Ok(ask(GetAttr { ino: self.root.ino(number) })), reply, answer::shown);
+    fn getattr(&self, request: &Request, number: INodeNo, fh: Option<FileHandle>, reply: ReplyAttr) {
+        let (who, call) = (who(request), ask(GetAttr { ino: self.root.ino(number) }));
+        let done: OnDone = Box::new(move |result, kept| answer::shown(reply, result, kept));
+        // `read` and `lseek` name their handle, and go by the kernel's size. `stat` shows the answer itself.
+        if fh.is_some() { self.call_for_reader(who, call, done) } else { self.call(who, call, done) }
     }
 
     fn setattr(
@@ -324,10 +215,12 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         let bytes = if is_mapped(write_flags) { 0 } else { data.len() };
         let ino = self.root.ino(number);
-        let finish = self.then(request, is_synchronous(flags).then_some(Call::Sync { ino }), answer::written);
-        self.carry_in_room(request, bytes, reply, finish, || {
-            Ok(write(who(request), ino, offset, data, flags, write_flags))
-        });
+        let (who, sizes) = (who(request), self.sizes.clone());
+        let at = (!is_mapped(write_flags)).then_some((ino, offset));
+        let sync = is_synchronous(flags).then_some(Call::Sync { ino });
+        let send = self.then(request, sync, |(reply, _unsent), done| answer::written(reply, done));
+        let finish = move |reply, done| sizes.wrote(who, at, done, |unsent, done| send((reply, unsent), done));
+        self.carry_in_room(request, bytes, reply, finish, || Ok(write(who, ino, offset, data, flags, write_flags)));
     }
 
     /// Releases the process's `fcntl` locks on the file, as every close does, and reports lost writes.
@@ -403,13 +296,14 @@ impl<C: Caller> Filesystem for Adapter<C> {
     fn release(
         &self,
         request: &Request,
-        _number: INodeNo,
+        number: INodeNo,
         fh: FileHandle,
         _flags: OpenFlags,
         _lock_owner: Option<LockOwner>,
         _flush: bool,
         reply: ReplyEmpty,
     ) {
+        self.sizes.released(self.root.ino(number));
         self.carry(request, Ok(Call::Release(Handle(fh.0))), reply, answer::empty);
     }
 

@@ -23,7 +23,7 @@ use rustix::io::Errno;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -47,6 +47,16 @@ pub trait Forgetting: Send + Sync + 'static {
     fn forgot(&self, what: Forget, knew: bool);
 }
 
+/// The replies that the mount has given, and that have not gone to the kernel yet.
+pub(super) trait HeldReplies: Send + Sync {
+    /// Waits until none has pages of this file. The kernel has these pages locked, and a notice that waited there would
+    /// also wait for a repeated read.
+    fn wait_for_pages(&self, ino: Ino);
+
+    /// Waits until none makes this process ask its own mount. The process could not end during such a request.
+    fn finish(&self);
+}
+
 /// FUSE_EXPIRE_ONLY: the kernel keeps the name, and revalidates it before the next use.
 const EXPIRE_ONLY: u32 = 1;
 /// The bytes that one notice about pages covers. If a part of a file would need more than `STEPS_MAX` notices, each
@@ -67,7 +77,6 @@ pub struct Kernel {
     device: Arc<Device>,
     /// One thread each for attributes, pages and names; `None` when the mount is about to end.
     threads: Mutex<Option<[Thread; 3]>>,
-    expires_names: bool,
 }
 
 struct Thread {
@@ -76,10 +85,9 @@ struct Thread {
 }
 
 impl Kernel {
-    /// Starts the threads. `expires_names` says whether this kernel can revalidate a cached name without dropping it
-    /// first.
-    pub fn start(device: OwnedFd, root: Root, expires_names: bool, mount: impl Forgetting) -> io::Result<Kernel> {
-        let (device, mount) = (Arc::new(Device { file: device, root }), Arc::new(mount));
+    /// Starts the threads.
+    pub fn start(device: Device, mount: impl Forgetting) -> io::Result<Kernel> {
+        let (device, mount) = (Arc::new(device), Arc::new(mount));
         let start = |name: &str, names: Option<Sender<Forget>>| {
             let (tell, told) = channel();
             let (device, mount) = (device.clone(), mount.clone());
@@ -89,7 +97,7 @@ impl Kernel {
         };
         let names = start("baton-forget-n", None)?;
         let threads = [start("baton-forget", Some(names.tell.clone()))?, start("baton-forget-p", None)?, names];
-        Ok(Kernel { device, threads: Mutex::new(Some(threads)), expires_names })
+        Ok(Kernel { device, threads: Mutex::new(Some(threads)) })
     }
 
     /// Makes the kernel forget an object's attributes, during a request of the kernel about that object. This never
@@ -104,7 +112,7 @@ impl Kernel {
         let threads = unpoisoned(self.threads.lock());
         let Some([attrs, pages, _names]) = &*threads else { return };
         let to = match what {
-            Forget::UsedName(..) if !self.expires_names => return,
+            Forget::UsedName(..) if !self.device.expires_names => return,
             Forget::Attr(_) | Forget::Name(..) | Forget::UsedName(..) | Forget::Location(..) => attrs,
             Forget::Pages { .. } => pages,
         };
@@ -119,6 +127,9 @@ impl Kernel {
         for Thread { tell, runs } in threads.into_iter().flatten() {
             drop(tell);
             let _panicked = runs.join();
+        }
+        if let Some(replies) = self.device.replies.upgrade() {
+            replies.finish();
         }
     }
 }
@@ -149,9 +160,12 @@ fn forget_all(device: &Device, told: &Receiver<Forget>, names: Option<&Sender<Fo
 }
 
 /// The mount's device. fuser can send notices, too, but does not tell whether the kernel knew the object.
-struct Device {
-    file: OwnedFd,
-    root: Root,
+pub struct Device {
+    pub(super) file: OwnedFd,
+    pub(super) root: Root,
+    /// Whether this kernel can revalidate a cached name without dropping it first.
+    pub(super) expires_names: bool,
+    pub(super) replies: Weak<dyn HeldReplies>,
 }
 
 impl Device {
@@ -168,6 +182,9 @@ impl Device {
     fn tell_pages(&self, ino: Ino, parts: &mut Vec<Part>, mount: &impl Forgetting) -> Result<Did, Errno> {
         while let Some((from, to)) = parts.pop() {
             let step = if to == u64::MAX { to } else { to.min(from + STEP.max((to - from) / STEPS_MAX)) };
+            if let Some(replies) = self.replies.upgrade() {
+                replies.wait_for_pages(ino);
+            }
             let Some(now) = mount.begin_to_forget(ino, (from, step)) else {
                 parts.push((from, to));
                 break;

@@ -18,6 +18,7 @@
 //! * While an answer with an object's attributes is on its way, the kernel does not know the object yet and cannot
 //!   forget the attributes. The kernel reports that ([`Kernel`]), and the attributes then stay until their time runs
 //!   out.
+//! * A reply waits while the kernel would misuse it because of an old size of its file ([`sizes`]).
 //! * The kernel checks permissions (`default_permissions`) by the attributes in its cache. The operation checks
 //!   permissions again, for the user whom the call names.
 //! * Inode numbers are never used twice, so the generation is always 0 and `forget` has nothing to do.
@@ -28,6 +29,7 @@ mod answer;
 mod calls;
 mod check;
 mod convert;
+mod dispatch;
 mod error;
 mod features;
 mod group_commit;
@@ -42,13 +44,14 @@ mod polling;
 mod procfs;
 mod room;
 mod root;
+mod sizes;
 mod source;
 mod who;
 
 pub use abort::Connection;
-pub use adapter::Adapter;
+pub use dispatch::Adapter;
 pub use error::MountError;
-pub use kernel::{Forgetting, Kept, Kernel};
+pub use kernel::{Device, Forgetting, Kept, Kernel};
 pub use mounted::{Mounted, mount, prepare};
 pub use mountinfo::{MountPoint, MountWatch, MountedFile, mount_points, mounted_file};
 pub use options::MountOptions;
@@ -58,7 +61,6 @@ pub use who::{Who, groups_of, is_signalled, status_field};
 
 use baton_core::mount::{Call, Done, Handle};
 use baton_core::types::{Errno, Ino};
-use std::os::fd::OwnedFd;
 
 /// The function that receives a call's result.
 pub type OnDone = Box<dyn FnOnce(Result<Done, Errno>, Kept) + Send>;
@@ -87,9 +89,8 @@ pub trait Caller: Send + Sync + 'static {
         false
     }
 
-    /// Takes the device for notices to the kernel, before the first call. `expires_names` says whether this kernel can
-    /// revalidate a cached name without dropping it first.
-    fn mounted(&self, _device: OwnedFd, _root: Root, _expires_names: bool) -> std::io::Result<()> {
+    /// Takes the device for notices to the kernel, before the first call.
+    fn mounted(&self, _device: Device) -> std::io::Result<()> {
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use super::error::MountError;
 use super::options::MountOptions;
-use super::{Adapter, Caller, check, helper, mountinfo};
+use super::{Adapter, Caller, Device, check, helper, mountinfo};
 use crate::poison::unpoisoned;
 use fuser::Session;
 use rustix::io::Errno;
@@ -58,17 +58,21 @@ pub fn mount<C: Caller>(
     let path = prepare(mountpoint, options)?;
     let failed = |source| MountError::Mount { path: path.clone(), source };
     let adapter = Adapter::new(caller.clone(), options);
-    let expires_names = adapter.expires_names();
+    let (expires_names, sizes) = (adapter.expires_names.clone(), adapter.sizes.clone());
     let (room, polling, group_commit) = (adapter.room.clone(), adapter.polling.clone(), adapter.group_commit.clone());
     let session = Session::new(adapter, &path, &options.config(threads)).map_err(failed)?;
     let device = || session.as_fd().try_clone_to_owned().map_err(failed);
     room.watch(device()?);
     polling.watch(device()?, threads);
-    caller.mounted(device()?, options.root, expires_names.load(Ordering::Relaxed)).map_err(failed)?;
-    if let Some(group) = group_commit
-        && let Some(number) = mountinfo::device_of(&path)
-    {
-        group.observe(caller, number).map_err(failed)?;
+    let (root, expires_names) = (options.root, expires_names.load(Ordering::Relaxed));
+    caller
+        .mounted(Device { file: device()?, root, expires_names, replies: Arc::downgrade(&sizes) as _ })
+        .map_err(failed)?;
+    if let Some(number) = mountinfo::device_of(&path) {
+        sizes.set_device(number.clone());
+        if let Some(group) = group_commit {
+            group.observe(caller, number).map_err(failed)?;
+        }
     }
     read_further_ahead(&path);
     let end = Arc::new(End::default());

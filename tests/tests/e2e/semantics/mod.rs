@@ -13,6 +13,7 @@ mod moves;
 mod posix_suites;
 mod programs;
 mod recovery;
+mod sizes;
 
 use std::time::Duration;
 

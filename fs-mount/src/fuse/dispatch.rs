@@ -1,0 +1,131 @@
+//! The way of a call from the [`Adapter`] to its [`Caller`], and of the outcome back to the kernel.
+
+use super::answer::Refuse;
+use super::calls::who;
+use super::group_commit::GroupCommit;
+use super::polling::Polling;
+use super::room::Room;
+use super::sizes::Sizes;
+use super::{Caller, Kept, MountOptions, OnDone, Root, Who};
+use baton_core::mount::{Call, Done};
+use baton_core::types::Errno;
+use fuser::Request;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+/// A file system for fuser that passes all calls to a [`Caller`].
+pub struct Adapter<C: Caller> {
+    pub(super) caller: Arc<C>,
+    pub(super) root: Root,
+    /// Whether the kernel can revalidate a cached name without dropping it first. Set when the session begins.
+    pub(super) expires_names: Arc<AtomicBool>,
+    pub(super) writes_through: bool,
+    pub(super) parallel_writes: bool,
+    pub(super) group_commit: Option<Arc<GroupCommit>>,
+    pub(super) sizes: Arc<Sizes>,
+    pub(super) room: Arc<Room>,
+    pub(super) polling: Arc<Polling>,
+}
+
+impl<C: Caller> Adapter<C> {
+    pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, .. }: &MountOptions) -> Self {
+        let (expires_names, room, polling) = Default::default();
+        let writes_through = caller.writes_through();
+        let group_commit = (parallel_writes && !writes_through).then(Arc::default);
+        let sizes = Arc::new(Sizes::new(caller.clone()));
+        Adapter { caller, root, expires_names, writes_through, parallel_writes, group_commit, sizes, room, polling }
+    }
+
+    /// Begins a call, and has the sizes in its reply noted.
+    pub(super) fn call(&self, who: Who, call: Call, done: OnDone) {
+        let done = self.sizes.watch(who, &call, done);
+        self.begin(who, call, done);
+    }
+
+    /// Begins a call after which the program goes by the kernel's size of the file.
+    pub(super) fn call_for_reader(&self, who: Who, call: Call, done: OnDone) {
+        let done = self.sizes.guard(who, &call, done);
+        self.begin(who, call, done);
+    }
+
+    /// Passes a call on. If it ends at once, the program's next request is near.
+    fn begin(&self, who: Who, call: Call, done: OnDone) {
+        let done = match &self.group_commit {
+            Some(group) => group.watch(who, &call, done),
+            None => done,
+        };
+        let under_way = Arc::new(());
+        let watched = Arc::downgrade(&under_way);
+        let done = move |result, kept| {
+            done(result, kept);
+            drop(under_way);
+        };
+        self.caller.call(who, call, Box::new(done));
+        if watched.strong_count() == 0 {
+            self.polling.await_request();
+        }
+    }
+
+    /// Runs a call, and has `finish` send the reply. If `call` is an error or the call fails, replies with the error.
+    pub(super) fn carry<R: Refuse>(
+        &self,
+        request: &Request,
+        call: Result<Call, Errno>,
+        reply: R,
+        finish: impl FnOnce(R, Done) + Send + 'static,
+    ) {
+        self.carry_kept(request, call, reply, move |reply, result, _kept| match result {
+            Ok(done) => finish(reply, done),
+            Err(errno) => reply.refuse(errno),
+        });
+    }
+
+    /// Waits until there is room for `bytes`, and only then builds the call and runs it. The room stays taken until the
+    /// call has ended.
+    pub(super) fn carry_in_room<R: Refuse>(
+        &self,
+        request: &Request,
+        bytes: usize,
+        reply: R,
+        finish: impl FnOnce(R, Done) + Send + 'static,
+        call: impl FnOnce() -> Result<Call, Errno>,
+    ) {
+        let Some(place) = self.room.take(bytes) else { return reply.refuse(Errno::EIO) };
+        self.carry(request, call(), reply, move |reply, done| {
+            drop(place);
+            finish(reply, done);
+        });
+    }
+
+    /// Returns a `finish` that first runs one more call, and replies with its error if it fails.
+    pub(super) fn then<R: Refuse>(
+        &self,
+        request: &Request,
+        next: Option<Call>,
+        finish: fn(R, Done),
+    ) -> impl FnOnce(R, Done) + use<R, C> {
+        let (caller, who) = (self.caller.clone(), who(request));
+        move |reply, done| {
+            let Some(next) = next else { return finish(reply, done) };
+            let ended = move |result, _kept| match result {
+                Ok(_) => finish(reply, done),
+                Err(errno) => reply.refuse(errno),
+            };
+            caller.call(who, next, Box::new(ended));
+        }
+    }
+
+    /// Runs a call whose answer the kernel may cache. `finish` also sends the reply if the call fails.
+    pub(super) fn carry_kept<R: Refuse>(
+        &self,
+        request: &Request,
+        call: Result<Call, Errno>,
+        reply: R,
+        finish: impl FnOnce(R, Result<Done, Errno>, Kept) + Send + 'static,
+    ) {
+        match call {
+            Err(errno) => reply.refuse(errno),
+            Ok(call) => self.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept))),
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! # The kernel's size of a file
+//!
+//! A cached `read` ends at the size that the kernel has, and shows zeros where its page ends earlier. No notice can set
+//! that size, and the kernel keeps it loosely:
+//! * it drops the size in a reply if a notice or a write overtakes that reply, and adds each append to its old size;
+//! * a thread that has taken a new size clears the pages beyond it some time later, even if the file has grown by then.
+//!
+//! This module sees all replies about open files, and knows the [`bounds`] of the kernel's size from them. Nearly all
+//! replies go out at once. The others wait on a thread of their own, which follows the [`progress`] of earlier replies
+//! and looks at the [`inode`] as a program would.
+//!
+//! Invariants, with the limits that docs/semantics names:
+//! * a short page goes to the kernel only while the kernel's size is not beyond the page's bytes ([`readers`]);
+//! * a reader goes on only when the kernel's size is at least the one in its reply ([`readers`]);
+//! * the kernel's size of a cached file does not grow while a thread is about to clear pages below the new size;
+//! * the kernel gets no made-up size.
+
+mod bounds;
+mod inode;
+mod progress;
+mod readers;
+
+use super::kernel::HeldReplies;
+use super::{Caller, Kept, OnDone, Who};
+use crate::poison::unpoisoned;
+use baton_core::meta::{Answer, Op, Query};
+use baton_core::mount::{Call, Done, Pages};
+use baton_core::types::{Attr, Ino, Kind};
+use bounds::{Bounds, Effect, Unsent, Untaken};
+use progress::{Observer, Progress};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock};
+use std::time::{Duration, Instant};
+
+/// The longest wait for another thread.
+const PATIENCE: Duration = Duration::from_secs(1);
+const LOOK_AGAIN: Duration = Duration::from_micros(20);
+
+pub(super) struct Sizes {
+    caller: Arc<dyn Caller>,
+    device: OnceLock<String>,
+    files: Mutex<BTreeMap<Ino, File>>,
+    /// Each [`inode::Inode`] has a clone, because it may be waiting for this mount.
+    inodes: Arc<()>,
+    /// Makes sure that readers in other pid namespaces are logged only once.
+    unseen: Once,
+}
+
+#[derive(Default)]
+struct File {
+    handles: usize,
+    /// Whether any handle was opened for reading through the kernel's pages.
+    is_cached: bool,
+    /// The true size, as of the last reply that had it.
+    size: u64,
+    bounds: Bounds,
+    /// Each reply with pages that waits here has a clone.
+    held_pages: Arc<()>,
+}
+
+/// A reply whose sizes were noted.
+#[derive(Default)]
+struct Noted {
+    unsent: Unsent,
+    /// The files for which the reply has to wait, each with its effect there.
+    waits: Vec<(Ino, Untaken)>,
+}
+
+/// Noting the sizes in replies.
+impl Sizes {
+    pub(super) fn new(caller: Arc<dyn Caller>) -> Sizes {
+        Sizes { caller, device: OnceLock::new(), files: Mutex::default(), inodes: Arc::default(), unseen: Once::new() }
+    }
+
+    /// Takes the mount's device, given as `major:minor`.
+    pub(super) fn set_device(&self, device: String) {
+        let _already = self.device.set(device);
+    }
+
+    /// Returns the function for the end of any call but a write, which notes the sizes in the reply.
+    pub(super) fn watch(self: &Arc<Self>, who: Who, call: &Call, done: OnDone) -> OnDone {
+        let extends = match call {
+            Call::Read { pages: true, .. } => return self.guard(who, call, done),
+            Call::Do(Op::Fallocate(op)) if !op.keep_size => Some((op.ino, op.offset.saturating_add(op.len))),
+            Call::Do(Op::CopyRange(op)) => Some((op.to, op.to_offset)),
+            Call::Ask(Query::GetAttr(_) | Query::Lookup(_) | Query::ReadDir(_))
+            | Call::Do(Op::SetAttr(_) | Op::Link(_))
+            | Call::Open { .. }
+            | Call::Create(_) => None,
+            _ => return done,
+        };
+        let (sizes, has_only_handle) = (self.clone(), matches!(call, Call::Open { .. }));
+        Box::new(move |outcome, kept| {
+            if let Ok(Done::Opened { attr, .. }) = &outcome {
+                sizes.opened(attr, kept.pages);
+            }
+            let (Ok(answer), false) = (&outcome, has_only_handle) else { return done(outcome, kept) };
+            let noted = sizes.note(who, extends, answer);
+            // The mount relies on a name's reply to arrive soon.
+            let kept = if noted.waits.is_empty() { kept } else { Kept::default() };
+            sizes.send(noted, move |_unsent| done(outcome, kept));
+        })
+    }
+
+    /// Passes on the outcome of a write. The kernel believes that the bytes went to `at`, also after an append. A
+    /// write of mapped pages has no such position, because it never changes the size.
+    pub(super) fn wrote(
+        self: Arc<Self>,
+        who: Who,
+        at: Option<(Ino, u64)>,
+        done: Done,
+        send: impl FnOnce(Unsent, Done) + Send + 'static,
+    ) {
+        let noted = self.note(who, at, &done);
+        self.send(noted, move |unsent| send(unsent, done));
+    }
+
+    fn opened(&self, &Attr { ino, kind, size, .. }: &Attr, pages: Pages) {
+        if kind == Kind::File {
+            let mut files = self.files();
+            let file = files.entry(ino).or_insert_with(|| File { size, bounds: Bounds::new(size), ..File::default() });
+            file.handles += 1;
+            file.is_cached |= pages != Pages::No;
+        }
+    }
+
+    pub(super) fn released(&self, ino: Ino) {
+        let mut files = self.files();
+        match files.get_mut(&ino) {
+            Some(file) if file.handles > 1 => file.handles -= 1,
+            _ => drop(files.remove(&ino)),
+        }
+    }
+
+    /// Notes the sizes in a reply. `extends` has the position to which the kernel adds the reply's number of bytes.
+    fn note(&self, who: Who, extends: Option<(Ino, u64)>, done: &Done) -> Noted {
+        let (mut noted, mut files) = (Noted::default(), self.files());
+        let mut reply = |ino, effect: Effect, size: Option<u64>| {
+            let Some(file) = files.get_mut(&ino) else { return };
+            let now = Instant::now();
+            file.size = size.unwrap_or(file.size);
+            if let Some(reply) = file.bounds.reply(who.pid, effect, &noted.unsent, now)
+                && file.is_cached
+                && !file.bounds.untaken(|other| other.goes_before(&reply), now).is_empty()
+            {
+                noted.waits.push((ino, reply));
+            }
+        };
+        let mut show = |attr: &Attr| reply(attr.ino, Effect::Sets(attr.size), Some(attr.size));
+        match (extends, done) {
+            (Some((ino, at)), Done::Written { len, attr, .. }) => {
+                reply(ino, Effect::Extends(at + len), Some(attr.size))
+            }
+            (Some((ino, at)), Done::Answer(Answer::Copied(len))) => reply(ino, Effect::Extends(at + len), None),
+            (Some((ino, end)), _) => reply(ino, Effect::Extends(end), None),
+            (None, Done::Opened { attr, .. } | Done::Answer(Answer::Attr(attr))) => show(attr),
+            (None, Done::Answer(Answer::Listing { entries, .. })) => {
+                entries.iter().filter_map(|entry| entry.attr.as_ref()).for_each(show);
+            }
+            (None, _) => {}
+        }
+        noted
+    }
+}
+
+/// The order of replies.
+impl Sizes {
+    /// Sends a reply as soon as it is its turn at all of its files.
+    fn send(self: Arc<Self>, Noted { unsent, waits }: Noted, send: impl FnOnce(Unsent) + Send + 'static) {
+        if waits.is_empty() {
+            return send(unsent);
+        }
+        hold(move || {
+            for (ino, reply) in waits {
+                let mut observer = Observer::default();
+                poll(PATIENCE, || self.has_turn(ino, &reply, &mut observer).then_some(()));
+            }
+            send(unsent);
+        });
+    }
+
+    /// Whether the kernel has taken all earlier and larger sizes, and has cleared its pages for the smaller ones.
+    fn has_turn(&self, ino: Ino, reply: &Untaken, observer: &mut Observer) -> bool {
+        self.progress(ino, |other| other.goes_before(reply), observer).all(|(earlier, progress)| {
+            let is_larger = earlier.size() > reply.effect.size();
+            match progress {
+                Progress::Unsent => is_larger && self.is_jammed(ino),
+                Progress::Woken => false,
+                Progress::WaitsToClear => is_larger,
+                // This may be a reader, and the held page may wait for this reply.
+                Progress::WaitsForPage => is_larger || self.holds_pages(ino),
+                Progress::Done => true,
+            }
+        })
+    }
+
+    /// Whether a thread waits to clear a page that is held here. Replies with larger sizes wait for that thread, so the
+    /// page must not wait for them. It need not either, because the thread drops the page before they are sent.
+    fn is_jammed(&self, ino: Ino) -> bool {
+        let waits = |(_, progress)| progress == Progress::WaitsToClear;
+        self.holds_pages(ino) && self.progress(ino, |_| true, &mut Observer::default()).any(waits)
+    }
+
+    fn holds_pages(&self, ino: Ino) -> bool {
+        self.with(ino, |file| Arc::strong_count(&file.held_pages) > 1) == Some(true)
+    }
+
+    /// Returns the effect and the progress of each such reply about a file, and forgets those that are done.
+    fn progress(
+        &self,
+        ino: Ino,
+        has: impl Fn(&Untaken) -> bool,
+        observer: &mut Observer,
+    ) -> impl Iterator<Item = (Effect, Progress)> {
+        let untaken = self.with(ino, |file| file.bounds.untaken(has, Instant::now()));
+        let look = move |reply| {
+            let progress = observer.progress(&reply);
+            if progress == Progress::Done {
+                self.with(ino, |file| file.bounds.taken(reply.number));
+            }
+            (reply.effect, progress)
+        };
+        untaken.into_iter().flatten().map(look)
+    }
+
+    fn with<T>(&self, ino: Ino, act: impl FnOnce(&mut File) -> T) -> Option<T> {
+        self.files().get_mut(&ino).map(act)
+    }
+
+    fn files(&self) -> MutexGuard<'_, BTreeMap<Ino, File>> {
+        unpoisoned(self.files.lock())
+    }
+}
+
+impl HeldReplies for Sizes {
+    fn wait_for_pages(&self, ino: Ino) {
+        poll(PATIENCE, || (!self.holds_pages(ino)).then_some(()));
+    }
+
+    fn finish(&self) {
+        poll(PATIENCE, || (Arc::strong_count(&self.inodes) == 1).then_some(()));
+    }
+}
+
+/// Has a reply wait on a thread of its own. The kernel's threads and its limit on readahead bound their number.
+fn hold(wait: impl FnOnce() + Send + 'static) {
+    if let Err(error) = std::thread::Builder::new().name("baton-size".into()).spawn(wait) {
+        tracing::error!(%error, "a call fails with EIO, because no thread can check its file's size");
+    }
+}
+
+/// Looks again and again, with growing pauses, until there is a result or the time is over.
+fn poll<T>(patience: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    let began = Instant::now();
+    loop {
+        match look() {
+            None if began.elapsed() < patience => std::thread::sleep(LOOK_AGAIN + began.elapsed() / 8),
+            found => return found,
+        }
+    }
+}

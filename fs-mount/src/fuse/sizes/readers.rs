@@ -1,0 +1,137 @@
+//! # Replies after which a program goes by the kernel's size
+//!
+//! ```text
+//!   short READ, or a reader's GETATTR --fits the bounds-------------------------------> kernel
+//!        ^          |                                                                     ^
+//!        |          +--> wait for earlier replies --> look at the kernel's size --fits----+
+//!        |                       ^                              |
+//!        +--the file has changed-+------------ stat <-----------+
+//! ```
+//! The `stat` comes back to this mount, and is answered like any other.
+
+use super::bounds::Span;
+use super::inode::Inode;
+use super::progress::{Observer, Progress};
+use super::{File, Sizes, hold, poll};
+use crate::fuse::{Kept, OnDone, Who};
+use baton_core::meta::Answer;
+use baton_core::mount::{Call, Done};
+use baton_core::types::{Errno, Ino};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+/// The time after which a reply that waits is too old, and its call is made again.
+const FRESH: Duration = Duration::from_millis(100);
+/// The most times that a call is made again. Then its reply goes out unchecked.
+const REPEATS_MAX: u32 = 50;
+
+type Outcome = Result<Done, Errno>;
+
+struct Reader {
+    who: Who,
+    call: Call,
+    done: OnDone,
+    repeats: u32,
+}
+
+impl Reader {
+    fn has_pages(&self) -> bool {
+        matches!(self.call, Call::Read { .. })
+    }
+
+    /// Returns the sizes with which the kernel makes the right use of an outcome, unless all sizes will do.
+    fn needs(&self, outcome: &Outcome) -> Option<(Ino, Span)> {
+        match (&self.call, outcome.as_ref().ok()?) {
+            (&Call::Read { ino, offset, len, .. }, Done::Data(pieces)) => {
+                let found: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+                (found < len.into()).then_some((ino, 0..=offset + found))
+            }
+            (_, Done::Answer(Answer::Attr(attr))) => Some((attr.ino, attr.size..=u64::MAX)),
+            _ => None,
+        }
+    }
+
+    fn is_sure_of(&self, file: &mut File, span: &Span) -> bool {
+        match self.has_pages() {
+            true => file.bounds.may_shrink_to(*span.end()),
+            false => file.bounds.asks(self.who.pid),
+        }
+        file.bounds.are_within(span)
+    }
+}
+
+impl Sizes {
+    /// Returns the function for the end of a reader's call, which calls `done` when the kernel's size fits the reply.
+    pub(in crate::fuse) fn guard(self: &Arc<Self>, who: Who, call: &Call, done: OnDone) -> OnDone {
+        self.clone().end_of(Reader { who, call: call.clone(), done, repeats: 0 })
+    }
+
+    fn end_of(self: Arc<Self>, reader: Reader) -> OnDone {
+        Box::new(move |outcome, kept| match reader.needs(&outcome) {
+            Some((ino, span)) if self.with(ino, |file| reader.is_sure_of(file, &span)) == Some(false) => {
+                let pages = self.with(ino, |file| file.held_pages.clone()).filter(|_| reader.has_pages());
+                hold(move || {
+                    self.check(reader, (ino, span), outcome, kept);
+                    drop(pages);
+                });
+            }
+            _ => self.pass(reader, outcome, kept),
+        })
+    }
+
+    fn pass(self: Arc<Self>, reader: Reader, outcome: Outcome, kept: Kept) {
+        let done = if reader.has_pages() { reader.done } else { self.watch(reader.who, &reader.call, reader.done) };
+        done(outcome, kept);
+    }
+
+    fn check(self: Arc<Self>, mut reader: Reader, (ino, span): (Ino, Span), outcome: Outcome, kept: Kept) {
+        let pid = reader.who.pid;
+        let Some(inode) = self.device.get().and_then(|device| Inode::find(pid, device, ino, &self.inodes)) else {
+            if pid == 0 {
+                self.unseen.call_once(|| {
+                    tracing::warn!(
+                        "a program in another pid namespace reads a file whose size changes, and may find a wrong end. \
+                         Run the mount in the host's pid namespace. This is logged only once"
+                    );
+                });
+            }
+            return self.pass(reader, outcome, kept);
+        };
+        let fits = self.bring_within(inode, ino, &span);
+        if !fits && reader.repeats < REPEATS_MAX {
+            reader.repeats += 1;
+            return self.caller.call(reader.who, reader.call.clone(), self.clone().end_of(reader));
+        }
+        if !fits {
+            tracing::warn!(inode = ino.0, "the kernel does not take a file's size, so a read may end at an old one");
+        }
+        self.pass(reader, outcome, kept);
+    }
+
+    /// Has the kernel ask until its size is within this span. Returns `false` if the span may be out of date.
+    fn bring_within(&self, inode: Inode, ino: Ino, span: &Span) -> bool {
+        let (mut observer, mut first) = (Observer::default(), None);
+        let mut asking: Option<JoinHandle<bool>> = None;
+        let look = || {
+            let (size, replies) = self.with(ino, |file| (file.size, file.bounds.replies))?;
+            let has_changed = *first.get_or_insert(replies) != replies && !span.contains(&size);
+            let has_failed =
+                asking.take_if(|stat| stat.is_finished()).is_some_and(|stat| !stat.join().unwrap_or(false));
+            if has_changed || has_failed {
+                return Some(false);
+            }
+            let may_come =
+                |(_, progress)| progress == Progress::Woken || progress == Progress::Unsent && !self.is_jammed(ino);
+            if self.progress(ino, |reply| reply.effect.may_leave(span), &mut observer).any(may_come) {
+                return None;
+            }
+            if inode.cached_size().is_ok_and(|size| span.contains(&size)) {
+                return self.with(ino, |file| file.bounds.confirm(span, replies)).filter(|is_sure| *is_sure);
+            }
+            asking = asking.take().or_else(|| inode.refresh().ok());
+            None
+        };
+        poll(FRESH, look) == Some(true)
+    }
+}

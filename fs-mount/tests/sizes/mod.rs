@@ -1,0 +1,196 @@
+//! Cached reads of a file whose size another mount changes, with a real kernel and the worst order of replies.
+
+use crate::support::{Fs, InMemory};
+use baton_core::meta::Query;
+use baton_core::mount::{Call, Forget, Pages, Part};
+use baton_core::types::Ino;
+use baton_fs_mount::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, status_field};
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::thread::{JoinHandle, spawn};
+use std::time::{Duration, Instant};
+
+const PATIENCE: Duration = Duration::from_secs(30);
+
+type Request = (Who, Call, OnDone);
+
+/// A file system that lets the kernel cache pages, and leaves the requests for pages and attributes to the test.
+struct Scripted {
+    files: Arc<InMemory>,
+    kernel: OnceLock<Kernel>,
+    test: Mutex<Option<Sender<Request>>>,
+}
+
+impl Caller for Scripted {
+    fn call(&self, who: Who, call: Call, done: OnDone) {
+        let test = self.test.lock().unwrap().clone();
+        match (&call, test) {
+            (Call::Read { .. } | Call::Ask(Query::GetAttr(_)), Some(test)) => drop(test.send((who, call, done))),
+            (Call::Open { write: false, .. }, _) => {
+                let cached = move |outcome, kept| done(outcome, Kept { pages: Pages::Fresh, ..kept });
+                self.files.call(who, call, Box::new(cached));
+            }
+            _ => self.files.call(who, call, done),
+        }
+    }
+
+    fn mounted(&self, device: Device) -> std::io::Result<()> {
+        Kernel::start(device, NoCopies).map(|kernel| drop(self.kernel.set(kernel)))
+    }
+}
+
+struct NoCopies;
+
+impl Forgetting for NoCopies {
+    fn begin_to_forget(&self, _ino: Ino, _part: Part) -> Option<Vec<Part>> {
+        None
+    }
+
+    fn forgot(&self, _what: Forget, _knew: bool) {}
+}
+
+/// A file with the text `old text`, which is open for reading and for appending here, and for appending elsewhere.
+struct Scene {
+    requests: Receiver<Request>,
+    caller: Arc<Scripted>,
+    reader: Arc<File>,
+    here: File,
+    elsewhere: File,
+    _mounts: [Fs; 2],
+}
+
+impl Scene {
+    fn new() -> Scene {
+        let files = Arc::new(InMemory::new());
+        let caller = Arc::new(Scripted { files: files.clone(), kernel: OnceLock::new(), test: Mutex::default() });
+        let mounts = [Fs::of(caller.clone()), Fs::of(files)];
+        fs::write(mounts[1].path("file"), "old text").unwrap();
+        let reader = Arc::new(File::open(mounts[0].path("file")).unwrap());
+        let [here, elsewhere] = mounts.each_ref().map(|fs| File::options().append(true).open(fs.path("file")).unwrap());
+        let (test, requests) = channel();
+        *caller.test.lock().unwrap() = Some(test);
+        Scene { requests, caller, reader, here, elsewhere, _mounts: mounts }
+    }
+
+    fn begin_read(&self) -> JoinHandle<String> {
+        let (reader, mut bytes) = (self.reader.clone(), [0; 100]);
+        spawn(move || {
+            let len = reader.read_at(&mut bytes, 0).unwrap();
+            String::from_utf8_lossy(&bytes[..len]).into_owned()
+        })
+    }
+
+    fn begin_stat(&self) -> JoinHandle<u64> {
+        let reader = self.reader.clone();
+        spawn(move || reader.metadata().unwrap().len())
+    }
+
+    fn next(&self) -> Request {
+        self.requests.recv_timeout(PATIENCE).unwrap()
+    }
+
+    /// Answers a request, and returns its thread.
+    fn answer(&self, (who, call, done): Request) -> u32 {
+        self.caller.files.call(who, call, done);
+        who.pid
+    }
+
+    /// Answers all requests until a thread has ended, and calls `before` for each.
+    fn finish<T>(&self, thread: JoinHandle<T>, mut before: impl FnMut(Who)) -> T {
+        wait_until(|| {
+            for request in self.requests.try_iter() {
+                before(request.0);
+                self.answer(request);
+            }
+            thread.is_finished()
+        });
+        thread.join().unwrap()
+    }
+
+    /// Reads while a notice overtakes each reply to the reader. `on_stat` runs when the mount itself asks.
+    fn overtaken_read(&self, mut on_stat: impl FnMut()) -> String {
+        let (ino, mut reader) = (Ino(self.elsewhere.metadata().unwrap().ino()), None);
+        self.finish(self.begin_read(), |who| match *reader.get_or_insert(who) == who {
+            true => self.caller.kernel.get().unwrap().forget_at_once(ino),
+            false => on_stat(),
+        })
+    }
+}
+
+fn append(mut file: &File, text: &str) {
+    file.write_all(text.as_bytes()).unwrap();
+}
+
+fn wait_until(mut is_so: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !is_so() {
+        assert!(began.elapsed() < PATIENCE);
+        std::thread::sleep(Duration::from_micros(100));
+    }
+}
+
+fn has_state(thread: u32, letter: char) -> bool {
+    status_field(thread, "State:").is_some_and(|state| state.starts_with(letter))
+}
+
+#[test]
+fn a_read_ends_where_another_mount_has_cut_the_file() {
+    let scene = Scene::new();
+    scene.elsewhere.set_len(3).unwrap();
+    assert_eq!(scene.overtaken_read(|| ()), "old");
+}
+
+#[test]
+fn a_read_has_the_bytes_that_another_mount_has_appended() {
+    let scene = Scene::new();
+    append(&scene.elsewhere, " and more");
+    assert_eq!(scene.overtaken_read(|| ()), "old text and more");
+}
+
+/// The file gets its old size again, so only the append's offset shows that the kernel is wrong.
+#[test]
+fn an_append_to_the_kernels_old_size_shows_no_zeros() {
+    let scene = Scene::new();
+    scene.elsewhere.set_len(4).unwrap();
+    append(&scene.here, "news");
+    assert_eq!(scene.overtaken_read(|| ()), "old news");
+}
+
+#[test]
+fn a_page_is_read_again_if_its_file_grows_while_it_waits() {
+    let (scene, mut more) = (Scene::new(), Some("er"));
+    scene.elsewhere.set_len(3).unwrap();
+    assert_eq!(scene.overtaken_read(|| append(&scene.elsewhere, more.take().unwrap_or(""))), "older");
+}
+
+#[test]
+fn a_size_that_the_kernel_has_costs_no_request() {
+    let scene = Scene::new();
+    append(&scene.here, "s");
+    assert_eq!(scene.overtaken_read(|| panic!("the mount has asked")), "old texts");
+}
+
+#[test]
+fn the_size_does_not_grow_while_a_thread_is_about_to_clear_a_page() {
+    let scene = Scene::new();
+    let read = scene.begin_read();
+    scene.answer(scene.next());
+    let page = scene.next();
+
+    append(&scene.elsewhere, " 1");
+    let first = scene.begin_stat();
+    let clears = scene.answer(scene.next());
+    wait_until(|| has_state(clears, 'D'));
+
+    append(&scene.elsewhere, " 2");
+    let (second, request) = (scene.begin_stat(), scene.next());
+    wait_until(|| has_state(request.0.pid, 'S'));
+    assert!(has_state(scene.answer(request), 'S'), "the reply has woken its thread");
+
+    scene.answer(page);
+    assert!(["old text 1", "old text 1 2"].contains(&&*scene.finish(read, drop)));
+    assert_eq!([first, second].map(|stat| scene.finish(stat, drop)), [10, 12]);
+}
