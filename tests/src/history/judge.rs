@@ -254,11 +254,20 @@ fn allow_zeros_that_are_being_cut_off(calls: &mut [Call]) {
     }
 }
 
-/// Allows for "a file that another mount made longer": a read may end where the file ended before. The bytes that the
-/// read gives are right, and the missing ones say nothing.
+/// Allows for "a `read` beside a change": the kernel takes the size and the bytes at different moments, so the read may
+/// end where the file ended before. Its bytes are right, and the missing ones say nothing. A mapping has no end.
 fn allow_reads_that_end_early(calls: &mut [Call]) {
-    for Call { record, .. } in calls {
-        if let (Act::Read { len, .. }, Saw::Bytes(seen)) = (&mut record.act, &record.saw) {
+    let mut changes: BTreeMap<Ino, Vec<(u64, u64)>> = BTreeMap::new();
+    for Call { record, .. } in calls.iter() {
+        if let Act::Write { ino, .. } | Act::Truncate { ino, .. } = record.act {
+            let ended = if record.saw == Saw::Nothing { u64::MAX } else { record.ended };
+            changes.entry(ino).or_default().push((record.began, ended));
+        }
+    }
+    for Call { record: Record { began, ended, act, saw, .. }, mapped, .. } in calls {
+        if let (Act::Read { ino, len, .. }, Saw::Bytes(seen)) = (act, saw)
+            && (*mapped || changes.get(ino).into_iter().flatten().any(|(from, to)| from < ended && *began < *to))
+        {
             *len = seen.len() as u64;
         }
     }
@@ -378,13 +387,14 @@ mod tests {
     }
 
     #[test]
-    fn a_read_may_end_early_and_gives_nothing_old() {
+    fn only_a_read_beside_a_change_may_end_early() {
         let longer = |id| call(0, (id, id + 1), Act::Write { ino: FILE, at: Some(id * 8), len: 8, id }, Saw::Done);
-        let read =
-            |bytes: &[u8]| call(1, (5, 6), Act::Read { ino: FILE, offset: 8, len: 100 }, Saw::Bytes(bytes.to_vec()));
-        let history = |seen: &[u8]| vec![longer(1), longer(3), read(seen)];
-        assert_eq!(judge_window(history(&whole(1, 8)), &[]), Ok(0));
-        assert!(judge_window(history(&whole(3, 8)), &[]).is_err());
+        let act = Act::Read { ino: FILE, offset: 8, len: 100 };
+        let read = |when, id| call(1, when, act.clone(), Saw::Bytes(whole(id, 8).to_vec()));
+        let history = |read| vec![longer(1), longer(3), longer(7), read];
+        assert_eq!(judge_window(history(read((5, 8), 1)), &[]), Ok(0));
+        assert!(judge_window(history(read((5, 8), 3)), &[]).is_err(), "with other bytes");
+        assert!(judge_window(history(read((5, 6), 1)), &[]).is_err(), "between the changes");
     }
 
     #[test]
