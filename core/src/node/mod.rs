@@ -123,6 +123,11 @@ impl NodeMachine {
             || self.out.load.looks_on()
     }
 
+    /// Ends the machine in good order. Returns the last output, which gives the state store the changes that it lacks.
+    pub fn stop(mut self) -> Option<Output> {
+        self.here.state.last_to_store(self.here.consensus.persisted_up_to())
+    }
+
     fn begin_step(&mut self, now: Now) {
         self.here.now = now;
         self.out.begin_step();

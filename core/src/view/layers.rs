@@ -44,6 +44,11 @@ impl Changes {
         }
     }
 
+    /// Adds later changes.
+    pub(super) fn append(&mut self, later: Changes) {
+        self.0.extend(later.0);
+    }
+
     pub(super) fn layers(&self) -> usize {
         self.0.len()
     }

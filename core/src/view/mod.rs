@@ -163,8 +163,8 @@ impl View {
     /// Moves all changes that the state store lacks to those that are being stored.
     pub(crate) fn store(&mut self) {
         self.kept.add(std::mem::take(&mut self.fresh));
-        self.storing = std::mem::take(&mut self.kept);
-        self.extra_storing = std::mem::take(&mut self.extra_to_store);
+        self.storing.append(std::mem::take(&mut self.kept));
+        self.extra_storing += std::mem::take(&mut self.extra_to_store);
     }
 
     pub(crate) fn storing(&self) -> &Changes {

@@ -77,7 +77,7 @@ impl Runner {
                 _ = ticks.tick() => inputs.push(Input::Tick),
                 _ = looks.tick() => {
                     if self.own.has_failed() {
-                        self.hand_lead_over().await;
+                        let _ends_anyway = self.hand_lead_over().await;
                         break Err(Stopped::Slices);
                     }
                     inputs.extend(self.space());
@@ -92,8 +92,7 @@ impl Runner {
                 () = std::future::ready(()), if self.machine.is_behind() => {}
             }
             if let Some(end) = self.sort(&mut batch, &mut inputs) {
-                self.hand_lead_over().await;
-                break end;
+                break end.and(self.hand_lead_over().await);
             }
             if let Err(stopped) = self.step(inputs).await {
                 break Err(stopped);
@@ -105,17 +104,24 @@ impl Runner {
                 tokio::task::yield_now().await;
             }
         };
+        if outcome.is_ok()
+            && let Some(Output::Store { index, term, changes, soon }) = self.machine.stop()
+        {
+            self.disk.store(index, term, changes, soon);
+        }
         self.disk.stop();
         outcome
     }
 
     /// Gives up the lead before the node ends. The others then elect a new leader at once, instead of waiting until
     /// they miss this one.
-    async fn hand_lead_over(&mut self) {
+    async fn hand_lead_over(&mut self) -> Result<(), Stopped> {
         const ON_ITS_WAY: Duration = Duration::from_millis(30);
-        if self.machine.leads() && self.step(vec![Input::StepDown]).await.is_ok() {
+        if self.machine.leads() {
+            self.step(vec![Input::StepDown]).await?;
             tokio::time::sleep(ON_ITS_WAY).await;
         }
+        Ok(())
     }
 
     /// Handles a batch of events, and collects those that are inputs for the machine. If an event ends the node,

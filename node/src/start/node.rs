@@ -30,7 +30,7 @@ impl Node {
         self.wait()
     }
 
-    /// Stops the node in good order: everything in memory is written to the disk.
+    /// Stops the node in good order: the log is written, and the state gets the changes that are known to be durable.
     pub fn stop(mut self) -> Result<(), NodeError> {
         self.ask_to_stop();
         self.wait()

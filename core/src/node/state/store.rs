@@ -27,6 +27,16 @@ impl State {
         self.handed_over = false;
     }
 
+    /// Returns all changes that the state store lacks when the node stops, even if the store is busy. They stay in the log
+    /// alone if an entry is applied only in part, or is not on this node's disk yet.
+    pub(in crate::node) fn last_to_store(&mut self, persisted: u64) -> Option<Output> {
+        if self.applying.is_none() && self.shared.read().to_store() > 0 {
+            self.storing = None;
+            self.store(true);
+        }
+        self.next_to_store(persisted, true)
+    }
+
     pub(in crate::node) fn has_changes_to_store(&self) -> bool {
         self.storing.is_none() && self.shared.read().to_store() > 0
     }

@@ -1,6 +1,7 @@
 //! Disks that lag, hang, fill up or are lost.
 
 use super::*;
+use crate::meta::Key;
 
 #[test]
 fn a_leader_whose_disk_lags_goes_on_with_the_others_disks() {
@@ -22,6 +23,21 @@ fn a_leader_whose_disk_lags_goes_on_with_the_others_disks() {
     cluster.finish_disk(leader);
     cluster.pass(TICK_US);
     assert!(stored(&cluster) > before);
+}
+
+#[test]
+fn a_node_that_stops_stores_its_last_changes_if_its_log_has_them() {
+    for lags in [false, true] {
+        let mut cluster = Cluster::formed();
+        let leader = cluster.leader();
+        let session = cluster.greet(leader);
+        cluster.held_disks.extend(lags.then_some(leader));
+        cluster.mount_says(leader, ToNode::Commands(vec![Cluster::mkdir(session, 1)]));
+        assert_eq!(cluster.replies(), BTreeSet::from([1]));
+        let last = cluster.peers.remove(&leader).unwrap().machine.stop();
+        let is_name = |(key, _): (&Key, _)| matches!(key, Key::Entry(..));
+        assert_eq!(matches!(last, Some(Output::Store { changes, .. }) if changes.iter().any(is_name)), !lags);
+    }
 }
 
 #[test]

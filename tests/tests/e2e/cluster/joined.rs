@@ -1,5 +1,8 @@
 //! Nodes that were begun with `--new` or `--join` have no list of the others but the one in their data folder.
 
+use baton_core::meta::{Key, Store};
+use baton_core::types::{Ino, Name};
+use baton_node::storage::State;
 use baton_proto::v1::Role;
 use baton_tests::harness::{Admin, Mount, Process, baton, eventually, folder, free_address};
 use std::path::PathBuf;
@@ -22,6 +25,11 @@ impl Node {
         let mut process = Process::start("node", command);
         process.wait_for_line("node ", PATIENCE);
         Node { address, data, process }
+    }
+
+    fn stop(&mut self) {
+        self.process.signal(rustix::process::Signal::TERM);
+        assert!(self.process.wait_for_end(PATIENCE).success());
     }
 
     fn moved(mut self) -> Node {
@@ -58,10 +66,17 @@ fn nodes_that_have_moved_one_after_the_other_find_each_other() {
 fn a_damaged_list_of_nodes_is_taken_from_the_state() {
     let mut node = Node::start(folder("node"), &["--new"]);
     std::fs::write(Mount::start(&node.address).path("file"), "kept").unwrap();
-    // The state is on the disk after a stop in good order.
-    node.process.signal(rustix::process::Signal::TERM);
-    node.process.wait_for_end(PATIENCE);
+    node.stop();
     std::fs::write(node.data.join("members.toml"), "damage").unwrap();
     let node = node.moved();
     assert_eq!(std::fs::read_to_string(Mount::start(&node.address).path("file")).unwrap(), "kept");
+}
+
+#[test]
+fn the_state_has_the_last_changes_after_a_stop_in_good_order() {
+    let mut node = Node::start(folder("node"), &["--new"]);
+    std::fs::write(Mount::start(&node.address).path("file"), "kept").unwrap();
+    node.stop();
+    let state = State::open(&node.data.join("state.redb"), 1 << 20).unwrap();
+    assert!(state.get(&Key::Entry(Ino::ROOT, Name::new(b"file").unwrap())).unwrap().is_some());
 }
