@@ -167,6 +167,7 @@ impl Client {
     /// Starts to send the mount's kernel notices about objects that others are going to change. Called once, as soon as
     /// there is a mount.
     fn set_kernel(self: &Arc<Self>, device: Device) -> std::io::Result<()> {
+        self.lock().set_expires_names(device.expires_names);
         let _already = self.kernel.set(Kernel::start(device, Arc::downgrade(self))?);
         Ok(())
     }
@@ -177,7 +178,12 @@ impl Client {
             return Kept::default();
         }
         let moment = |micros| (micros > 0).then(|| self.started + Duration::from_micros(micros));
-        Kept { entry: moment(valid.entry), attr: moment(valid.attr), pages: valid.pages }
+        Kept {
+            entry: moment(valid.entry),
+            attr: moment(valid.attr),
+            subdirectories: valid.subdirectories,
+            pages: valid.pages,
+        }
     }
 
     /// Waits until a node has answered, and returns whether one did.

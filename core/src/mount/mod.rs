@@ -116,6 +116,11 @@ impl MountMachine {
         machine
     }
 
+    /// Sets whether the kernel carries out [`Forget::UsedName`], as Linux does since 6.2.
+    pub fn set_expires_names(&mut self, expires: bool) {
+        self.kernel.set_expires_names(expires);
+    }
+
     pub fn set_caching(&mut self, caching: Caching) {
         self.copies.caching = caching;
         self.ahead.room = caching.bytes / 4;

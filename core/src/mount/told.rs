@@ -6,11 +6,12 @@ use crate::types::{Ino, Name};
 pub type Part = (u64, u64);
 
 /// The times (on the mount's clock) until which the kernel may keep an answer; 0 if it may use the answer only once.
-/// For a listing, they hold for all entries but subdirectories.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Valid {
     pub entry: u64,
     pub attr: u64,
+    /// For a listing: whether the times hold for its subdirectories too.
+    pub subdirectories: bool,
     /// For an object that is being opened: whether the kernel may keep what it reads.
     pub pages: Pages,
 }

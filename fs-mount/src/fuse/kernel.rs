@@ -33,6 +33,7 @@ use std::time::Duration;
 pub struct Kept {
     pub entry: Option<Duration>,
     pub attr: Option<Duration>,
+    pub subdirectories: bool,
     pub pages: Pages,
 }
 
@@ -164,7 +165,7 @@ pub struct Device {
     pub(super) file: OwnedFd,
     pub(super) root: Root,
     /// Whether this kernel can revalidate a cached name without dropping it first.
-    pub(super) expires_names: bool,
+    pub(crate) expires_names: bool,
     pub(super) replies: Weak<dyn HeldReplies>,
 }
 

@@ -53,7 +53,6 @@ impl Page for ReplyDirectoryPlus {
         let attr = entry.attr.as_ref().ok_or(Errno::EIO)?;
         let name = OsStr::from_bytes(entry.name.as_bytes());
         let ino = INodeNo(entry.ino.0);
-        let kept = if entry.kind == Kind::Directory { KEPT } else { kept };
         Ok(self.add(ino, entry.cookie.0, name, &kept, &file_attr(attr), GENERATION))
     }
 
@@ -129,9 +128,10 @@ fn send(mut page: impl Page, result: Result<Done, Errno>, kept: Kept) {
         Ok(other) => return unexpected(page, &other),
         Err(errno) => return page.refuse(errno),
     };
-    let kept = left(kept.entry);
+    let time = left(kept.entry);
     for entry in &entries {
-        match page.is_full_for(entry, kept) {
+        let is_kept = kept.subdirectories || entry.kind != Kind::Directory;
+        match page.is_full_for(entry, if is_kept { time } else { KEPT }) {
             Ok(true) => break,
             Ok(false) => {}
             Err(errno) => return page.refuse(errno),

@@ -128,7 +128,7 @@ impl Kernel {
                 self.attrs.insert(*ino, (attr.clone(), valid.attr + TICK_US));
             }
             (Act::List { dir }, Ok(Done::Answer(Answer::Listing { entries, .. }))) if valid.entry > 0 => {
-                for entry in entries.iter().filter(|entry| entry.kind != Kind::Directory) {
+                for entry in entries.iter().filter(|entry| valid.subdirectories || entry.kind != Kind::Directory) {
                     let found =
                         Ok(Done::Answer(Answer::Attr(entry.attr.clone().expect("the kernel asked for attributes"))));
                     self.hear(&Act::Lookup { dir: *dir, name: name_id(&entry.name) }, since, &found, valid);

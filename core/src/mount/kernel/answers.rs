@@ -49,8 +49,7 @@ impl Kernel {
         match &running.call {
             Call::Ask(Query::ReadDir(list)) if list.attrs => match outcome {
                 Ok(End::Done(Done::Answer(Answer::Listing { entries, .. }))) => {
-                    let until = self.listings.let_kernel_keep(list.ino, entries, mount.copies, mount.now);
-                    Valid { entry: until, attr: until, ..Valid::default() }
+                    self.listings.let_kernel_keep(list.ino, entries, mount.copies, mount.now)
                 }
                 _ => Valid::default(),
             },

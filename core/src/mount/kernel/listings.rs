@@ -6,13 +6,14 @@
 //!
 //! * The time is short, unless the directory is long or has not changed for a while. A recall has to wait for its end
 //!   if the kernel had no room for the entry.
-//! * Subdirectories are left out, because a lookup has to find out whether they were moved
-//!   ([`locations`](super::locations)).
+//! * The subdirectories of a page are left out unless the mount has copies of them all. If the kernel has one in an old
+//!   place and cannot move it, the kernel skips that entry and looks it up later ([`locations`](super::locations)).
 //! * A directory whose names other mounts change is left out. Each change would wait for a notice to the kernel.
 
 use super::owners::let_kernel_keep_name;
 use crate::meta::DirEntry;
 use crate::mount::copies::Copies;
+use crate::mount::told::Valid;
 use crate::types::{Ino, Kind, Object};
 use std::collections::BTreeMap;
 
@@ -33,6 +34,8 @@ const CHANGED_NAMES_MAX: usize = 16;
 pub(super) struct Listings {
     /// The time of the last recall of a name in each directory.
     contested: BTreeMap<Ino, u64>,
+    /// Whether subdirectories get no time. Linux before 6.2 takes no notice about their names, so recalls would wait.
+    pub(super) leaves_out_subdirectories: bool,
 }
 
 impl Listings {
@@ -47,16 +50,18 @@ impl Listings {
         self.contested.retain(|_, at| *at + CONTESTED_US > now);
     }
 
-    /// Returns until when the kernel may keep these entries; 0 unless the mount has copies of them all.
-    pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], copies: &mut Copies, now: u64) -> u64 {
+    /// Returns until when the kernel may keep these entries. It may not unless the mount has copies of all the files.
+    pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], copies: &mut Copies, now: u64) -> Valid {
         if self.contested.contains_key(&dir) {
-            return 0;
+            return Valid::default();
         }
-        let files = entries.iter().filter(|entry| entry.kind != Kind::Directory);
-        let files: Vec<_> = files.map(|entry| (Object::Entry(dir, entry.name.clone()), entry.ino)).collect();
-        if !files.iter().all(|(name, ino)| copies.cache.holds_all_of(name, *ino)) {
-            return 0;
-        }
+        let (directories, files): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.kind == Kind::Directory);
+        let held = |entries: Vec<&DirEntry>| {
+            let names = Vec::from_iter(entries.iter().map(|entry| (Object::Entry(dir, entry.name.clone()), entry.ino)));
+            names.iter().all(|(name, ino)| copies.cache.holds_all_of(name, *ino)).then_some(names)
+        };
+        let Some(files) = held(files) else { return Valid::default() };
+        let directories = held(directories).filter(|_| !self.leaves_out_subdirectories);
         let kept = time_to_keep(dir, copies, now);
         let keep = |(name, ino): &(Object, Ino)| {
             copies.let_kernel_keep_listed(name, *ino, (kept, LATE_US), now).unwrap_or_else(|| {
@@ -65,7 +70,8 @@ impl Listings {
                 copies.let_kernel_keep_found(*ino, kept, now)
             })
         };
-        files.iter().map(keep).min().unwrap_or(0)
+        let until = files.iter().chain(directories.iter().flatten()).map(keep).min().unwrap_or(0);
+        Valid { entry: until, attr: until, subdirectories: until > 0 && directories.is_some(), ..Valid::default() }
     }
 }
 

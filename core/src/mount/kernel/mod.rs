@@ -84,6 +84,10 @@ impl Kernel {
         mount.copies.take(said, facts, is_refused, mount.now)
     }
 
+    pub(super) fn set_expires_names(&mut self, expires: bool) {
+        self.listings.leaves_out_subdirectories = !expires;
+    }
+
     /// Whether something is to be done soon, so that the shell should tick faster.
     pub(super) fn is_waiting(&self, lease_ends: bool) -> bool {
         !self.leaving.is_empty() || self.locations.is_waiting() || lease_ends && !self.pages.are_none()

@@ -122,6 +122,13 @@ impl Reader {
         }
     }
 
+    /// Recalls these directories, whose attributes the kernel forgets at once.
+    fn recall(&mut self, dirs: impl IntoIterator<Item = Ino>) {
+        let objects = Vec::from_iter(dirs.into_iter().map(Object::Whole));
+        self.script.says(ToMount::Recall(objects.clone()));
+        objects.into_iter().for_each(|object| self.script.forgot(object, true));
+    }
+
     fn look_up(&mut self, number: usize) -> Ino {
         let found = self.ask(Lookup { dir: Ino::ROOT, name: LookupName::Name(name(&number.to_string())) });
         let Answer::Attr(attr) = found else { panic!("{found:?}") };
@@ -221,7 +228,7 @@ fn a_second_walk_fetches_only_the_directory_that_has_changed() {
     let mut reader = Reader::new(&[30]);
     reader.walk(Ino::ROOT);
     let (changed, before) = (reader.list(Ino::ROOT)[10], reader.questions);
-    reader.script.says(ToMount::Recall(vec![Object::Whole(changed)]));
+    reader.recall([changed]);
     reader.script.wait(200_000);
     reader.walk(Ino::ROOT);
     assert_eq!(reader.questions - before, 2, "the root and the directory");
@@ -232,7 +239,7 @@ fn a_second_walk_guesses_the_directories_whose_entries_have_changed() {
     let mut reader = Reader::new(&[30, 1]);
     let mut list_all = |changed: Vec<Ino>| {
         let before = reader.script.mount.stats().asked;
-        reader.script.says(ToMount::Recall(changed.into_iter().chain([Ino(2)]).map(Object::Whole).collect()));
+        reader.recall(changed.into_iter().chain([Ino(2)]));
         reader.script.wait(200_000);
         let below = Vec::from_iter(reader.list(Ino::ROOT).into_iter().flat_map(|dir| reader.list(dir)));
         (below, reader.script.mount.stats().asked - before)

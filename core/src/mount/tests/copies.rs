@@ -201,12 +201,32 @@ fn a_name_goes_back_when_its_time_is_over_though_the_kernel_is_busy() {
 
 /// Lists the root, which has the file `f`. Returns until when the kernel may keep that entry.
 fn list(s: &mut Script, facts: Vec<Fact>) -> u64 {
+    list_as(s, Kind::File, facts).entry
+}
+
+fn list_as(s: &mut Script, kind: Kind, facts: Vec<Fact>) -> Valid {
     s.call(Call::Ask(ReadDir { ino: Ino::ROOT, after: Cookie(0), max: 192, attrs: true }.into()));
     let id = s.told().into_iter().find_map(|told| if let ToNode::Ask { id, .. } = told { Some(id) } else { None });
-    let entry = DirEntry { cookie: Cookie(3), name: name("f"), ino: Ino(5), kind: Kind::File, attr: Some(attr(5)) };
+    let entry = DirEntry { cookie: Cookie(3), name: name("f"), ino: Ino(5), kind, attr: Some(attr(5)) };
     let reply = Reply::Done(Answer::Listing { entries: vec![entry], end: true });
     s.says(ToMount::Answer { id: id.unwrap(), reply, facts });
-    s.valid().unwrap().entry
+    s.valid().unwrap()
+}
+
+#[test]
+fn the_kernel_keeps_a_listed_directory_if_it_can_be_told_to_ask_again() {
+    let entry = Object::Entry(Ino::ROOT, name("f"));
+    for missing in [WHOLE, RIGHTS, entry.clone()] {
+        let facts = of_name("f").into_iter().filter(|fact| fact.object != missing).collect();
+        assert!(!list_as(&mut Script::leased(&stat()), Kind::Directory, facts).subdirectories, "without {missing:?}");
+    }
+    for expires in [false, true] {
+        let mut s = Script::leased(&stat());
+        s.mount.set_expires_names(expires);
+        assert_eq!(list_as(&mut s, Kind::Directory, of_name("f")).subdirectories, expires);
+        s.says(ToMount::Recall(vec![entry.clone()]));
+        assert_eq!(s.forgets(), Vec::from_iter(expires.then(|| Forget::UsedName(Ino::ROOT, name("f")))));
+    }
 }
 
 #[test]

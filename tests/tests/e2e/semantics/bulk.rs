@@ -40,6 +40,30 @@ fn the_kernel_keeps_the_entries_of_a_listing_until_they_change() {
     assert!(!here.join(name).exists());
 }
 
+#[test]
+fn the_kernel_keeps_listed_directories_until_they_change() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "listed");
+    place.sh("seq 300 | xargs mkdir; baton put . $T");
+    let mount = Mount::start_with(cluster.address(cluster.leader()), &["--metrics", "127.0.0.1:0"]);
+    let other = cluster.mount();
+    let (here, there) = (mount.path("listed"), other.path("listed"));
+    for (change, check) in [
+        ("mkdir 1/new", "test $(stat -c %h 1) = 3"),
+        ("chmod 711 2", "test $(stat -c %a 2) = 711"),
+        ("mv 1 2", "test ! -e 1; ls -l 2; test -d 2/1/new"),
+    ] {
+        eventually_ok(TRIES_FOR, || {
+            let before = metric(&mount, "call_seconds_count");
+            assert_eq!(sh(&here, "stat -c %F * | grep -c directory"), "300\n");
+            let calls = metric(&mount, "call_seconds_count") - before;
+            (1..100).contains(&calls).then_some(()).ok_or(format!("{calls} calls are too many"))
+        });
+        sh(&there, change);
+        sh(&here, check);
+    }
+}
+
 /// `find` reads all names of a directory before it looks at the first file.
 #[test]
 fn find_asks_the_mount_about_few_files_and_sees_their_changes() {
