@@ -8,6 +8,7 @@ use super::convert::{
     xattr_name,
 };
 use super::lock_kind::lock_kind;
+use super::sizes::Written;
 use super::{Adapter, Caller, Kept, OnDone, features, listing};
 use baton_core::limits::COPY_MAX;
 use baton_core::meta::locks::LockKind;
@@ -218,8 +219,8 @@ impl<C: Caller> Filesystem for Adapter<C> {
         let (who, sizes) = (who(request), self.sizes.clone());
         let at = (!is_mapped(write_flags)).then_some((ino, offset));
         let sync = is_synchronous(flags).then_some(Call::Sync { ino });
-        let send = self.then(request, sync, |(reply, _unsent), done| answer::written(reply, done));
-        let finish = move |reply, done| sizes.wrote(who, at, done, |unsent, done| send((reply, unsent), done));
+        let send = self.then(request, sync, |written: Written<_>, done| answer::written(written.reply, done));
+        let finish = move |reply, done| sizes.wrote(who, at, reply, done, send);
         self.carry_in_room(request, bytes, reply, finish, || Ok(write(who, ino, offset, data, flags, write_flags)));
     }
 

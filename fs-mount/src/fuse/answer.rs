@@ -33,13 +33,6 @@ pub(super) trait Refuse: Send + 'static {
     fn refuse(self, why: Errno);
 }
 
-/// A reply together with a value that is dropped when the reply has been sent.
-impl<R: Refuse, T: Send + 'static> Refuse for (R, T) {
-    fn refuse(self, why: Errno) {
-        self.0.refuse(why);
-    }
-}
-
 macro_rules! can_refuse {
     ($($reply:ty),* $(,)?) => {
         $(impl Refuse for $reply {

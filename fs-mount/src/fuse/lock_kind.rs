@@ -8,24 +8,18 @@
 
 use super::procfs::{self, Syscall};
 use baton_core::meta::locks::LockKind;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// The longest time to wait until the thread sleeps. A thread that has just asked may still be on its way to sleep.
 const FALLS_ASLEEP: Duration = Duration::from_secs(1);
-const LOOK_AGAIN: Duration = Duration::from_micros(20);
 
 /// Returns the kind of lock for which this thread waits.
 pub(super) fn lock_kind(thread: u32) -> LockKind {
-    let since = Instant::now();
-    loop {
-        match procfs::read(thread, "syscall") {
-            Some(shown) if shown.trim_end() == "running" && since.elapsed() < FALLS_ASLEEP => {
-                std::thread::sleep(LOOK_AGAIN);
-            }
-            Some(shown) => return kind_of(&shown),
-            None => return LockKind::Unknown,
-        }
-    }
+    let look = || match procfs::read(thread, "syscall") {
+        Some(shown) => (shown.trim_end() != "running").then(|| kind_of(&shown)),
+        None => Some(LockKind::Unknown),
+    };
+    procfs::poll(FALLS_ASLEEP, look).unwrap_or(LockKind::Unknown)
 }
 
 /// Returns the kind of lock that a thread's system call asks for. On other architectures the numbers below mean other

@@ -55,9 +55,10 @@ pub use kernel::{Device, Forgetting, Kept, Kernel};
 pub use mounted::{Mounted, mount, prepare};
 pub use mountinfo::{MountPoint, MountWatch, MountedFile, mount_points, mounted_file};
 pub use options::MountOptions;
+pub use procfs::status_field;
 pub use root::Root;
 pub use source::Source;
-pub use who::{Who, groups_of, is_signalled, status_field};
+pub use who::{Who, groups_of, is_signalled};
 
 use baton_core::mount::{Call, Done, Handle};
 use baton_core::types::{Errno, Ino};

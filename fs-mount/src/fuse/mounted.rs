@@ -69,12 +69,12 @@ pub fn mount<C: Caller>(
         .mounted(Device { file: device()?, root, expires_names, replies: Arc::downgrade(&sizes) as _ })
         .map_err(failed)?;
     if let Some(number) = mountinfo::device_of(&path) {
+        read_further_ahead(&number);
         sizes.set_device(number.clone());
         if let Some(group) = group_commit {
             group.observe(caller, number).map_err(failed)?;
         }
     }
-    read_further_ahead(&path);
     let end = Arc::new(End::default());
     let told = end.clone();
     let serve = move || told.tell(session.run());
@@ -84,10 +84,8 @@ pub fn mount<C: Caller>(
 
 /// Lets the kernel read further ahead than its default of 128 KiB. Only root may do so; the mounts of others keep the
 /// default.
-fn read_further_ahead(path: &Path) {
-    if helper::is_root()
-        && let Some(device) = mountinfo::device_of(path)
-    {
+fn read_further_ahead(device: &str) {
+    if helper::is_root() {
         let setting = format!("/sys/class/bdi/{device}/read_ahead_kb");
         if let Err(error) = std::fs::write(&setting, READ_AHEAD_KIB.to_string()) {
             tracing::debug!(%error, setting, "the kernel keeps its readahead");

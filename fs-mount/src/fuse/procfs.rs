@@ -3,8 +3,11 @@
 use baton_core::types::Ino;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::fs::File;
-use std::io::Read;
+use std::io::{ErrorKind, Read};
 use std::path::Path;
+use std::time::{Duration, Instant};
+
+const LOOK_AGAIN: Duration = Duration::from_micros(20);
 
 /// The system call in which a thread sleeps.
 pub(super) struct Syscall {
@@ -30,8 +33,43 @@ pub(super) fn read(thread: u32, name: &str) -> Option<String> {
     String::from_utf8(text[..len].to_vec()).ok()
 }
 
+/// Returns the text of `/proc/PID/status`. The program's name in it can have any bytes; a line break among them is
+/// escaped.
+pub(super) fn status_of(pid: u32) -> Option<Vec<u8>> {
+    if pid == 0 { None } else { std::fs::read(format!("/proc/{pid}/status")).ok() }
+}
+
+/// Returns the value of a line of `/proc/PID/status`, such as `State:`.
+pub fn status_field(pid: u32, name: &str) -> Option<String> {
+    field(&status_of(pid)?, name).map(str::to_owned)
+}
+
+/// Returns the rest of the line that begins with `name`.
+pub(super) fn field<'s>(status: &'s [u8], name: &str) -> Option<&'s str> {
+    let value = status.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(name.as_bytes()))?;
+    std::str::from_utf8(value).ok().map(str::trim)
+}
+
+/// Whether this process cannot see a thread's descriptors, for lack of a right or because of another pid namespace.
+pub(super) fn is_hidden(thread: u32) -> bool {
+    thread == 0
+        || std::fs::read_link(format!("/proc/{thread}/cwd"))
+            .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+}
+
 /// Whether a descriptor's link leads to this file on this device, given as `major:minor`.
 pub(super) fn leads_to(link: impl AsRef<Path>, device: &str, file: Ino) -> bool {
     statx(CWD, link.as_ref(), AtFlags::STATX_DONT_SYNC, StatxFlags::INO)
         .is_ok_and(|its| its.stx_ino == file.0 && format!("{}:{}", its.stx_dev_major, its.stx_dev_minor) == device)
+}
+
+/// Looks again and again, with growing pauses, until there is a result or the time is over.
+pub(super) fn poll<T>(patience: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
+    let began = Instant::now();
+    loop {
+        match look() {
+            None if began.elapsed() < patience => std::thread::sleep(LOOK_AGAIN + began.elapsed() / 8),
+            found => return found,
+        }
+    }
 }

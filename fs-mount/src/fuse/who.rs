@@ -1,5 +1,6 @@
 //! The process that made a request, and its groups.
 
+use super::procfs::{field, status_field, status_of};
 use baton_core::limits::GROUPS_MAX;
 use baton_core::mount::Thread;
 use baton_core::types::Cred;
@@ -41,23 +42,6 @@ impl Who {
 /// a file may allow others more than its group.
 pub fn groups_of(pid: u32) -> Option<Vec<u32>> {
     groups_in(&status_of(pid)?)
-}
-
-/// Returns the text of `/proc/PID/status`. The program's name in it can have any bytes; a line break among them is
-/// escaped.
-fn status_of(pid: u32) -> Option<Vec<u8>> {
-    if pid == 0 { None } else { std::fs::read(format!("/proc/{pid}/status")).ok() }
-}
-
-/// Returns the value of a line of `/proc/PID/status`, such as `State:`.
-pub fn status_field(pid: u32, name: &str) -> Option<String> {
-    field(&status_of(pid)?, name).map(str::to_owned)
-}
-
-/// Returns the rest of the line that begins with `name`.
-fn field<'s>(status: &'s [u8], name: &str) -> Option<&'s str> {
-    let value = status.split(|byte| *byte == b'\n').find_map(|line| line.strip_prefix(name.as_bytes()))?;
-    std::str::from_utf8(value).ok().map(str::trim)
 }
 
 fn groups_in(status: &[u8]) -> Option<Vec<u32>> {

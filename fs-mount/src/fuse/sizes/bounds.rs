@@ -10,7 +10,7 @@ const TAKEN_WITHIN: Duration = Duration::from_secs(1);
 pub(super) type Span = RangeInclusive<u64>;
 
 /// A value that lives until a reply has been sent.
-pub(in crate::fuse) type Unsent = Arc<()>;
+pub(super) type Unsent = Arc<()>;
 
 /// The effect of a reply on the kernel's size.
 #[derive(Clone, Copy, Debug)]

@@ -20,21 +20,23 @@ mod inode;
 mod progress;
 mod readers;
 
+use super::answer::Refuse;
 use super::kernel::HeldReplies;
+use super::procfs::poll;
 use super::{Caller, Kept, OnDone, Who};
 use crate::poison::unpoisoned;
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::mount::{Call, Done, Pages};
-use baton_core::types::{Attr, Ino, Kind};
+use baton_core::types::{Attr, Errno, Ino, Kind};
 use bounds::{Bounds, Effect, Unsent, Untaken};
 use progress::{Observer, Progress};
 use std::collections::BTreeMap;
+use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock};
 use std::time::{Duration, Instant};
 
 /// The longest wait for another thread.
 const PATIENCE: Duration = Duration::from_secs(1);
-const LOOK_AGAIN: Duration = Duration::from_micros(20);
 
 pub(super) struct Sizes {
     caller: Arc<dyn Caller>,
@@ -42,7 +44,7 @@ pub(super) struct Sizes {
     files: Mutex<BTreeMap<Ino, File>>,
     /// Each [`inode::Inode`] has a clone, because it may be waiting for this mount.
     inodes: Arc<()>,
-    /// Makes sure that readers in other pid namespaces are logged only once.
+    /// Makes sure that hidden readers are logged only once.
     unseen: Once,
 }
 
@@ -61,9 +63,28 @@ struct File {
 /// A reply whose sizes were noted.
 #[derive(Default)]
 struct Noted {
-    unsent: Unsent,
+    /// `None` unless the reply is about an open file.
+    unsent: Option<Unsent>,
     /// The files for which the reply has to wait, each with its effect there.
     waits: Vec<(Ino, Untaken)>,
+}
+
+/// The reply to a write whose size was noted. It may still fail, if the write has to be synced.
+pub(super) struct Written<R> {
+    pub(super) reply: R,
+    sizes: Arc<Sizes>,
+    extends: Option<Ino>,
+    _unsent: Option<Unsent>,
+}
+
+impl<R: Refuse> Refuse for Written<R> {
+    /// Forgets the least size, because the kernel does not extend the file after an error.
+    fn refuse(self, why: Errno) {
+        if let Some(ino) = self.extends {
+            self.sizes.with(ino, |file| file.bounds.may_shrink_to(0));
+        }
+        self.reply.refuse(why);
+    }
 }
 
 /// Noting the sizes in replies.
@@ -104,15 +125,17 @@ impl Sizes {
 
     /// Passes on the outcome of a write. The kernel believes that the bytes went to `at`, also after an append. A
     /// write of mapped pages has no such position, because it never changes the size.
-    pub(super) fn wrote(
+    pub(super) fn wrote<R: Refuse>(
         self: Arc<Self>,
         who: Who,
         at: Option<(Ino, u64)>,
+        reply: R,
         done: Done,
-        send: impl FnOnce(Unsent, Done) + Send + 'static,
+        send: impl FnOnce(Written<R>, Done) + Send + 'static,
     ) {
         let noted = self.note(who, at, &done);
-        self.send(noted, move |unsent| send(unsent, done));
+        let (sizes, extends) = (self.clone(), at.map(|(ino, _)| ino));
+        self.send(noted, move |_unsent| send(Written { reply, sizes, extends, _unsent }, done));
     }
 
     fn opened(&self, &Attr { ino, kind, size, .. }: &Attr, pages: Pages) {
@@ -139,7 +162,7 @@ impl Sizes {
             let Some(file) = files.get_mut(&ino) else { return };
             let now = Instant::now();
             file.size = size.unwrap_or(file.size);
-            if let Some(reply) = file.bounds.reply(who.pid, effect, &noted.unsent, now)
+            if let Some(reply) = file.bounds.reply(who.pid, effect, noted.unsent.get_or_insert_default(), now)
                 && file.is_cached
                 && !file.bounds.untaken(|other| other.goes_before(&reply), now).is_empty()
             {
@@ -166,12 +189,12 @@ impl Sizes {
 /// The order of replies.
 impl Sizes {
     /// Sends a reply as soon as it is its turn at all of its files.
-    fn send(self: Arc<Self>, Noted { unsent, waits }: Noted, send: impl FnOnce(Unsent) + Send + 'static) {
+    fn send(self: Arc<Self>, Noted { unsent, waits }: Noted, send: impl FnOnce(Option<Unsent>) + Send + 'static) {
         if waits.is_empty() {
             return send(unsent);
         }
-        hold(move || {
-            for (ino, reply) in waits {
+        hold(move |may_wait| {
+            for (ino, reply) in waits.into_iter().filter(|_| may_wait) {
                 let mut observer = Observer::default();
                 poll(PATIENCE, || self.has_turn(ino, &reply, &mut observer).then_some(()));
             }
@@ -242,20 +265,15 @@ impl HeldReplies for Sizes {
     }
 }
 
-/// Has a reply wait on a thread of its own. The kernel's threads and its limit on readahead bound their number.
-fn hold(wait: impl FnOnce() + Send + 'static) {
-    if let Err(error) = std::thread::Builder::new().name("baton-size".into()).spawn(wait) {
-        tracing::error!(%error, "a call fails with EIO, because no thread can check its file's size");
-    }
-}
-
-/// Looks again and again, with growing pauses, until there is a result or the time is over.
-fn poll<T>(patience: Duration, mut look: impl FnMut() -> Option<T>) -> Option<T> {
-    let began = Instant::now();
-    loop {
-        match look() {
-            None if began.elapsed() < patience => std::thread::sleep(LOOK_AGAIN + began.elapsed() / 8),
-            found => return found,
+/// Has a reply wait on a thread of its own. The kernel's threads and its limit on readahead bound their number. `reply`
+/// is told whether it may wait: it runs here if no thread can be started.
+fn hold<F: FnOnce(bool) + Send + 'static>(reply: F) {
+    let (give, take) = channel::<F>();
+    match std::thread::Builder::new().name("baton-size".into()).spawn(move || take.recv().map(|reply| reply(true))) {
+        Ok(_detached) => drop(give.send(reply)),
+        Err(error) => {
+            tracing::warn!(%error, "no thread can check a file's size, so a read may end at an old one");
+            reply(false);
         }
     }
 }

@@ -12,7 +12,8 @@
 use super::bounds::Span;
 use super::inode::Inode;
 use super::progress::{Observer, Progress};
-use super::{File, Sizes, hold, poll};
+use super::{File, Sizes, hold};
+use crate::fuse::procfs::{is_hidden, poll};
 use crate::fuse::{Kept, OnDone, Who};
 use baton_core::meta::Answer;
 use baton_core::mount::{Call, Done};
@@ -71,8 +72,11 @@ impl Sizes {
         Box::new(move |outcome, kept| match reader.needs(&outcome) {
             Some((ino, span)) if self.with(ino, |file| reader.is_sure_of(file, &span)) == Some(false) => {
                 let pages = self.with(ino, |file| file.held_pages.clone()).filter(|_| reader.has_pages());
-                hold(move || {
-                    self.check(reader, (ino, span), outcome, kept);
+                hold(move |may_wait| {
+                    match may_wait {
+                        true => self.check(reader, (ino, span), outcome, kept),
+                        false => self.pass(reader, outcome, kept),
+                    }
                     drop(pages);
                 });
             }
@@ -88,11 +92,11 @@ impl Sizes {
     fn check(self: Arc<Self>, mut reader: Reader, (ino, span): (Ino, Span), outcome: Outcome, kept: Kept) {
         let pid = reader.who.pid;
         let Some(inode) = self.device.get().and_then(|device| Inode::find(pid, device, ino, &self.inodes)) else {
-            if pid == 0 {
+            if is_hidden(pid) {
                 self.unseen.call_once(|| {
                     tracing::warn!(
-                        "a program in another pid namespace reads a file whose size changes, and may find a wrong end. \
-                         Run the mount in the host's pid namespace. This is logged only once"
+                        "a program that this mount cannot see reads a file whose size changes, and may find a wrong end. \
+                         Run the mount as root with CAP_SYS_PTRACE, in the host's pid namespace. This is logged only once"
                     );
                 });
             }
@@ -114,7 +118,10 @@ impl Sizes {
         let (mut observer, mut first) = (Observer::default(), None);
         let mut asking: Option<JoinHandle<bool>> = None;
         let look = || {
-            let (size, replies) = self.with(ino, |file| (file.size, file.bounds.replies))?;
+            // A file that was closed has no reader left.
+            let Some((size, replies)) = self.with(ino, |file| (file.size, file.bounds.replies)) else {
+                return Some(true);
+            };
             let has_changed = *first.get_or_insert(replies) != replies && !span.contains(&size);
             let has_failed =
                 asking.take_if(|stat| stat.is_finished()).is_some_and(|stat| !stat.join().unwrap_or(false));
