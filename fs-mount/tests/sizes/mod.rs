@@ -5,9 +5,11 @@ use baton_core::meta::Query;
 use baton_core::mount::{Call, Forget, Pages, Part};
 use baton_core::types::Ino;
 use baton_fs_mount::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, status_field};
+use rustix::fs::{Advice, AtFlags, StatxFlags, fadvise, statx};
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{JoinHandle, spawn};
@@ -22,6 +24,7 @@ struct Scripted {
     files: Arc<InMemory>,
     kernel: OnceLock<Kernel>,
     test: Mutex<Option<Sender<Request>>>,
+    holds_writes: AtomicBool,
 }
 
 impl Caller for Scripted {
@@ -29,6 +32,9 @@ impl Caller for Scripted {
         let test = self.test.lock().unwrap().clone();
         match (&call, test) {
             (Call::Read { .. } | Call::Ask(Query::GetAttr(_)), Some(test)) => drop(test.send((who, call, done))),
+            (Call::Write { .. }, Some(test)) if self.holds_writes.load(Ordering::SeqCst) => {
+                drop(test.send((who, call, done)))
+            }
             (Call::Open { write: false, .. }, _) => {
                 let cached = move |outcome, kept| done(outcome, Kept { pages: Pages::Fresh, ..kept });
                 self.files.call(who, call, Box::new(cached));
@@ -65,7 +71,8 @@ struct Scene {
 impl Scene {
     fn new() -> Scene {
         let files = Arc::new(InMemory::new());
-        let caller = Arc::new(Scripted { files: files.clone(), kernel: OnceLock::new(), test: Mutex::default() });
+        let (kernel, test, holds_writes) = Default::default();
+        let caller = Arc::new(Scripted { files: files.clone(), kernel, test, holds_writes });
         let mounts = [Fs::of(caller.clone()), Fs::of(files)];
         fs::write(mounts[1].path("file"), "old text").unwrap();
         let reader = Arc::new(File::open(mounts[0].path("file")).unwrap());
@@ -75,10 +82,10 @@ impl Scene {
         Scene { requests, caller, reader, here, elsewhere, _mounts: mounts }
     }
 
-    fn begin_read(&self) -> JoinHandle<String> {
+    fn begin_read(&self, offset: u64) -> JoinHandle<String> {
         let (reader, mut bytes) = (self.reader.clone(), [0; 100]);
         spawn(move || {
-            let len = reader.read_at(&mut bytes, 0).unwrap();
+            let len = reader.read_at(&mut bytes, offset).unwrap();
             String::from_utf8_lossy(&bytes[..len]).into_owned()
         })
     }
@@ -113,7 +120,7 @@ impl Scene {
     /// Reads while a notice overtakes each reply to the reader. `on_stat` runs when the mount itself asks.
     fn overtaken_read(&self, mut on_stat: impl FnMut()) -> String {
         let (ino, mut reader) = (Ino(self.elsewhere.metadata().unwrap().ino()), None);
-        self.finish(self.begin_read(), |who| match *reader.get_or_insert(who) == who {
+        self.finish(self.begin_read(0), |who| match *reader.get_or_insert(who) == who {
             true => self.caller.kernel.get().unwrap().forget_at_once(ino),
             false => on_stat(),
         })
@@ -124,6 +131,7 @@ fn append(mut file: &File, text: &str) {
     file.write_all(text.as_bytes()).unwrap();
 }
 
+#[track_caller]
 fn wait_until(mut is_so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_so() {
@@ -176,7 +184,7 @@ fn a_size_that_the_kernel_has_costs_no_request() {
 #[test]
 fn the_size_does_not_grow_while_a_thread_is_about_to_clear_a_page() {
     let scene = Scene::new();
-    let read = scene.begin_read();
+    let read = scene.begin_read(0);
     scene.answer(scene.next());
     let page = scene.next();
 
@@ -193,4 +201,63 @@ fn the_size_does_not_grow_while_a_thread_is_about_to_clear_a_page() {
     scene.answer(page);
     assert!(["old text 1", "old text 1 2"].contains(&&*scene.finish(read, drop)));
     assert_eq!([first, second].map(|stat| scene.finish(stat, drop)), [10, 12]);
+}
+
+#[test]
+fn a_late_append_is_undone_before_a_thread_clears_a_held_page() {
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("SKIPPED: only root sees that a thread waits to clear a page");
+    }
+    let scene = Scene::new();
+    let cached_size =
+        || statx(&scene.here, "", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::SIZE).unwrap().stx_size;
+    fadvise(&scene.reader, 0, None, Advice::Random).unwrap();
+    append(&scene.here, &"x".repeat(4992));
+    scene.finish(scene.begin_stat(), drop);
+
+    // An append and the reads of both pages are under way when another mount cuts the file.
+    scene.caller.holds_writes.store(true, Ordering::SeqCst);
+    let here = scene.here.try_clone().unwrap();
+    let (writer, write) = (spawn(move || (append(&here, "!"), here)), scene.next());
+    let [(read, first_page), (read_beyond, second_page)] = [0, 4096].map(|offset| {
+        let read = scene.begin_read(offset);
+        scene.answer(scene.next());
+        (read, scene.next())
+    });
+    scene.elsewhere.set_len(3).unwrap();
+    let writes = scene.answer(write);
+    wait_until(|| has_state(writes, 'D') || writer.is_finished());
+    if cached_size() == 5001 {
+        [first_page, second_page].into_iter().for_each(|page| _ = scene.answer(page));
+        assert_eq!([read, read_beyond].map(|read| scene.finish(read, drop)), ["old!", ""]);
+        scene.finish(writer, drop);
+        return eprintln!("SKIPPED in part: unlike in Linux 6.12, a writer raises the size before it waits for pages");
+    }
+
+    // A thread takes the new size and waits for the first page. Then the writer gets the second one.
+    let stat = scene.begin_stat();
+    let clears = scene.answer(scene.next());
+    wait_until(|| has_state(clears, 'D'));
+    let reads_beyond = scene.answer(second_page);
+    wait_until(|| cached_size() == 5001);
+
+    append(&scene.elsewhere, " new");
+    scene.answer(first_page);
+    let mut later = Vec::new();
+    wait_until(|| {
+        for request in scene.requests.try_iter() {
+            match request.0.pid == reads_beyond {
+                true => later.push(request),
+                false => _ = scene.answer(request),
+            }
+        }
+        cached_size() != 5001
+    });
+    assert_eq!(cached_size(), 4, "the thread clears bytes that readers can see");
+    later.into_iter().for_each(|request| _ = scene.answer(request));
+    assert!(["old!", "old! new"].contains(&&*scene.finish(read, drop)));
+    assert_eq!(scene.finish(stat, drop), 4);
+    // That reader may have found its page before the writer dropped it, and the size afterwards (docs/semantics).
+    scene.finish(read_beyond, drop);
+    scene.finish(writer, drop);
 }

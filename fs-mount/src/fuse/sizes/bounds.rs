@@ -45,11 +45,17 @@ pub(super) struct Untaken {
     pub(super) effect: Effect,
     unsent: Weak<()>,
     pub(super) since: Instant,
+    /// Whether a later reply with another size has gone out.
+    is_superseded: bool,
 }
 
 impl Untaken {
     pub(super) fn is_unsent(&self) -> bool {
         self.unsent.strong_count() > 0
+    }
+
+    pub(super) fn can_be_repeated(&self) -> bool {
+        matches!(self.effect, Effect::Sets(_)) && !self.is_superseded
     }
 
     /// Whether this reply is earlier than another, and one of them may clear bytes within the other's size.
@@ -91,8 +97,25 @@ impl Bounds {
         }
         self.most = self.most.max(effect.size());
         self.sweep(now);
-        self.untaken.push(Untaken { thread, number: self.replies, effect, unsent: Arc::downgrade(unsent), since: now });
+        let (number, unsent) = (self.replies, Arc::downgrade(unsent));
+        self.untaken.push(Untaken { thread, number, effect, unsent, since: now, is_superseded: false });
         self.untaken.last().cloned()
+    }
+
+    /// Notes that a reply goes out, so that the sizes before it must not be repeated.
+    pub(super) fn supersede(&mut self, reply: &Untaken) {
+        self.untaken.iter_mut().for_each(|earlier| earlier.is_superseded |= earlier.goes_before(reply));
+    }
+
+    /// Notes that another thread gets the size of an earlier reply, at that reply's place in the order. Returns the size,
+    /// or `None` if it is too late for that.
+    pub(super) fn repeat(&mut self, number: u64, thread: u32, now: Instant) -> Option<(u64, Unsent)> {
+        let earlier = self.untaken.iter().find(|reply| reply.number == number && reply.can_be_repeated())?;
+        let (size, unsent) = (earlier.effect.size(), Unsent::default());
+        self.untaken.push(Untaken { thread, unsent: Arc::downgrade(&unsent), since: now, ..earlier.clone() });
+        self.replies += 1;
+        self.may_shrink_to(size);
+        Some((size, unsent))
     }
 
     /// Notes that a thread waits for a reply, and so has taken its earlier ones.
@@ -117,8 +140,8 @@ impl Bounds {
         self.untaken.retain(|reply| now < reply.since + TAKEN_WITHIN);
     }
 
-    pub(super) fn taken(&mut self, number: u64) {
-        self.untaken.retain(|reply| reply.number != number);
+    pub(super) fn taken(&mut self, reply: &Untaken) {
+        self.untaken.retain(|other| (other.number, other.thread) != (reply.number, reply.thread));
     }
 
     /// Notes that the kernel's size was seen within this span, after so many replies. Returns whether that still holds.
@@ -163,8 +186,21 @@ mod tests {
         reply(&mut bounds, 1, Effect::Extends(48));
         assert!(!bounds.confirm(&(0..=16), 0));
         assert!(bounds.confirm(&(0..=16), 1) && !bounds.are_within(&(0..=16)));
-        bounds.taken(1);
+        bounds.taken(&bounds.untaken[0].clone());
         assert!(bounds.confirm(&(0..=16), 1) && bounds.are_within(&(0..=16)));
+    }
+
+    #[test]
+    fn a_size_is_repeated_before_later_ones_or_not_at_all() {
+        let mut bounds = Bounds::new(40);
+        reply(&mut bounds, 1, Effect::Sets(8));
+        reply(&mut bounds, 2, Effect::Sets(16));
+        assert_eq!(bounds.repeat(1, 3, Instant::now()).unwrap().0, 8);
+        let [first, later] = [0, 1].map(|at| bounds.untaken[at].clone());
+        bounds.taken(&first);
+        assert!(bounds.untaken.iter().any(|repeated| repeated.goes_before(&later)));
+        bounds.supersede(&later);
+        assert!(bounds.repeat(1, 4, Instant::now()).is_none());
     }
 
     #[test]

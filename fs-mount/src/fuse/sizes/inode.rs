@@ -34,13 +34,15 @@ impl Inode {
         self.size(AtFlags::STATX_DONT_SYNC)
     }
 
-    /// Makes the kernel ask the mount for the size. That needs a thread, because the kernel waits for all pages that
-    /// are being read after it has taken a new size. The thread returns whether the mount has answered.
-    pub(super) fn refresh(&self) -> io::Result<JoinHandle<bool>> {
+    /// Makes the kernel ask the mount for the size. Returns whether the mount has answered. This needs a thread of its own,
+    /// because the kernel waits for all pages that are being read after it has taken a new size.
+    pub(super) fn refresh(self) -> bool {
+        self.size(AtFlags::STATX_FORCE_SYNC).is_ok()
+    }
+
+    pub(super) fn on_thread(&self, ask: impl FnOnce(Inode) -> bool + Send + 'static) -> io::Result<JoinHandle<bool>> {
         let inode = self.clone();
-        std::thread::Builder::new()
-            .name("baton-stat".into())
-            .spawn(move || inode.size(AtFlags::STATX_FORCE_SYNC).is_ok())
+        std::thread::Builder::new().name("baton-stat".into()).spawn(move || ask(inode))
     }
 
     fn size(&self, how: AtFlags) -> io::Result<u64> {

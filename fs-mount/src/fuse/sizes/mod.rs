@@ -12,11 +12,13 @@
 //! Invariants, with the limits that docs/semantics names:
 //! * a short page goes to the kernel only while the kernel's size is not beyond the page's bytes ([`readers`]);
 //! * a reader goes on only when the kernel's size is at least the one in its reply ([`readers`]);
-//! * the kernel's size of a cached file does not grow while a thread is about to clear pages below the new size;
-//! * the kernel gets no made-up size.
+//! * the kernel's size of a cached file does not grow while a thread is about to clear pages below the new size, or is
+//!   set back before the thread gets a held page ([`jam`]);
+//! * the kernel gets no made-up size, and gets the sizes of a cached file in their order.
 
 mod bounds;
 mod inode;
+mod jam;
 mod progress;
 mod readers;
 
@@ -58,6 +60,8 @@ struct File {
     bounds: Bounds,
     /// Each reply with pages that waits here has a clone.
     held_pages: Arc<()>,
+    /// The threads of this process that end a [`jam`], each with the number of the reply whose size it is to get.
+    restoring: BTreeMap<u32, u64>,
 }
 
 /// A reply whose sizes were noted.
@@ -111,7 +115,12 @@ impl Sizes {
             _ => return done,
         };
         let (sizes, has_only_handle) = (self.clone(), matches!(call, Call::Open { .. }));
-        Box::new(move |outcome, kept| {
+        Box::new(move |mut outcome, kept| {
+            if let Ok(Done::Answer(Answer::Attr(attr))) = &mut outcome
+                && let Some(_unsent) = sizes.repeat_size(who, attr)
+            {
+                return done(outcome, Kept::default());
+            }
             if let Ok(Done::Opened { attr, .. }) = &outcome {
                 sizes.opened(attr, kept.pages);
             }
@@ -162,10 +171,12 @@ impl Sizes {
             let Some(file) = files.get_mut(&ino) else { return };
             let now = Instant::now();
             file.size = size.unwrap_or(file.size);
-            if let Some(reply) = file.bounds.reply(who.pid, effect, noted.unsent.get_or_insert_default(), now)
-                && file.is_cached
-                && !file.bounds.untaken(|other| other.goes_before(&reply), now).is_empty()
-            {
+            let Some(reply) = file.bounds.reply(who.pid, effect, noted.unsent.get_or_insert_default(), now) else {
+                return;
+            };
+            if !file.is_cached {
+                file.bounds.supersede(&reply);
+            } else if !file.bounds.untaken(|other| other.goes_before(&reply), now).is_empty() {
                 noted.waits.push((ino, reply));
             }
         };
@@ -194,9 +205,14 @@ impl Sizes {
             return send(unsent);
         }
         hold(move |may_wait| {
-            for (ino, reply) in waits.into_iter().filter(|_| may_wait) {
+            let patience = if may_wait { PATIENCE } else { Duration::ZERO };
+            for (ino, reply) in waits {
                 let mut observer = Observer::default();
-                poll(PATIENCE, || self.has_turn(ino, &reply, &mut observer).then_some(()));
+                let mut wait = || poll(patience, || self.has_turn(ino, &reply, &mut observer).then_some(()));
+                wait();
+                self.with(ino, |file| file.bounds.supersede(&reply));
+                // An earlier size may have been repeated just now.
+                wait();
             }
             send(unsent);
         });
@@ -205,9 +221,9 @@ impl Sizes {
     /// Whether the kernel has taken all earlier and larger sizes, and has cleared its pages for the smaller ones.
     fn has_turn(&self, ino: Ino, reply: &Untaken, observer: &mut Observer) -> bool {
         self.progress(ino, |other| other.goes_before(reply), observer).all(|(earlier, progress)| {
-            let is_larger = earlier.size() > reply.effect.size();
+            let is_larger = earlier.effect.size() > reply.effect.size();
             match progress {
-                Progress::Unsent => is_larger && self.is_jammed(ino),
+                Progress::Unsent => is_larger && self.jammed_by(ino).is_some(),
                 Progress::Woken => false,
                 Progress::WaitsToClear => is_larger,
                 // This may be a reader, and the held page may wait for this reply.
@@ -217,31 +233,24 @@ impl Sizes {
         })
     }
 
-    /// Whether a thread waits to clear a page that is held here. Replies with larger sizes wait for that thread, so the
-    /// page must not wait for them. It need not either, because the thread drops the page before they are sent.
-    fn is_jammed(&self, ino: Ino) -> bool {
-        let waits = |(_, progress)| progress == Progress::WaitsToClear;
-        self.holds_pages(ino) && self.progress(ino, |_| true, &mut Observer::default()).any(waits)
-    }
-
     fn holds_pages(&self, ino: Ino) -> bool {
         self.with(ino, |file| Arc::strong_count(&file.held_pages) > 1) == Some(true)
     }
 
-    /// Returns the effect and the progress of each such reply about a file, and forgets those that are done.
+    /// Returns each such reply about a file with its progress, and forgets those that are done.
     fn progress(
         &self,
         ino: Ino,
         has: impl Fn(&Untaken) -> bool,
         observer: &mut Observer,
-    ) -> impl Iterator<Item = (Effect, Progress)> {
+    ) -> impl Iterator<Item = (Untaken, Progress)> {
         let untaken = self.with(ino, |file| file.bounds.untaken(has, Instant::now()));
         let look = move |reply| {
             let progress = observer.progress(&reply);
             if progress == Progress::Done {
-                self.with(ino, |file| file.bounds.taken(reply.number));
+                self.with(ino, |file| file.bounds.taken(&reply));
             }
-            (reply.effect, progress)
+            (reply, progress)
         };
         untaken.into_iter().flatten().map(look)
     }

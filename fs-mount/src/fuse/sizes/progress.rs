@@ -24,7 +24,7 @@ pub(super) enum Progress {
 
 /// The processor time that the thread of each reply had used at the first look.
 #[derive(Default)]
-pub(super) struct Observer(BTreeMap<u64, u64>);
+pub(super) struct Observer(BTreeMap<(u64, u32), u64>);
 
 impl Observer {
     /// A reply wakes its thread, which sleeps only for pages until it is done. A thread that cannot be seen counts as
@@ -49,7 +49,7 @@ impl Observer {
         let used = procfs::read(reply.thread, "schedstat").and_then(|times| times.split(' ').next()?.parse().ok());
         match used {
             None | Some(0) => reply.since.elapsed() >= IF_HIDDEN,
-            Some(used) => used >= *self.0.entry(reply.number).or_insert(used) + DONE_NS,
+            Some(used) => used >= *self.0.entry((reply.number, reply.thread)).or_insert(used) + DONE_NS,
         }
     }
 }

@@ -9,7 +9,7 @@
 //! ```
 //! The `stat` comes back to this mount, and is answered like any other.
 
-use super::bounds::Span;
+use super::bounds::{Span, Untaken};
 use super::inode::Inode;
 use super::progress::{Observer, Progress};
 use super::{File, Sizes, hold};
@@ -102,7 +102,7 @@ impl Sizes {
             }
             return self.pass(reader, outcome, kept);
         };
-        let fits = self.bring_within(inode, ino, &span);
+        let fits = self.bring_within(inode, ino, &span, reader.has_pages());
         if !fits && reader.repeats < REPEATS_MAX {
             reader.repeats += 1;
             return self.caller.call(reader.who, reader.call.clone(), self.clone().end_of(reader));
@@ -114,31 +114,47 @@ impl Sizes {
     }
 
     /// Has the kernel ask until its size is within this span. Returns `false` if the span may be out of date.
-    fn bring_within(&self, inode: Inode, ino: Ino, span: &Span) -> bool {
+    fn bring_within(self: &Arc<Self>, inode: Inode, ino: Ino, span: &Span, has_pages: bool) -> bool {
         let (mut observer, mut first) = (Observer::default(), None);
-        let mut asking: Option<JoinHandle<bool>> = None;
+        let (mut asking, mut restoring) = (None, None);
         let look = || {
             // A file that was closed has no reader left.
             let Some((size, replies)) = self.with(ino, |file| (file.size, file.bounds.replies)) else {
                 return Some(true);
             };
             let has_changed = *first.get_or_insert(replies) != replies && !span.contains(&size);
-            let has_failed =
-                asking.take_if(|stat| stat.is_finished()).is_some_and(|stat| !stat.join().unwrap_or(false));
-            if has_changed || has_failed {
+            if has_changed || has_failed(&mut asking) || has_failed(&mut restoring) {
                 return Some(false);
             }
-            let may_come =
-                |(_, progress)| progress == Progress::Woken || progress == Progress::Unsent && !self.is_jammed(ino);
+            let jam = self.jammed_by(ino);
+            let may_come = |(_, progress)| match progress {
+                Progress::Woken => true,
+                // In a jam, these wait until the page has been dropped.
+                Progress::Unsent => jam.is_none() || !has_pages,
+                // That thread's size may be repeated.
+                Progress::WaitsToClear => !has_pages,
+                Progress::WaitsForPage | Progress::Done => false,
+            };
             if self.progress(ino, |reply| reply.effect.may_leave(span), &mut observer).any(may_come) {
                 return None;
             }
-            if inode.cached_size().is_ok_and(|size| span.contains(&size)) {
+            let cached = inode.cached_size().ok();
+            let is_outgrown =
+                |reply: &Untaken| has_pages && reply.can_be_repeated() && cached > Some(reply.effect.size());
+            if let Some(reply) = jam.filter(is_outgrown) {
+                restoring = restoring.take().or_else(|| self.restore(&inode, ino, &reply).ok());
+            } else if cached.is_some_and(|size| span.contains(&size)) {
                 return self.with(ino, |file| file.bounds.confirm(span, replies)).filter(|is_sure| *is_sure);
+            } else {
+                asking = asking.take().or_else(|| inode.on_thread(Inode::refresh).ok());
             }
-            asking = asking.take().or_else(|| inode.refresh().ok());
             None
         };
         poll(FRESH, look) == Some(true)
     }
+}
+
+/// Removes a `stat` if it has ended. Returns whether it has failed.
+fn has_failed(stat: &mut Option<JoinHandle<bool>>) -> bool {
+    stat.take_if(|stat| stat.is_finished()).is_some_and(|stat| !stat.join().unwrap_or(false))
 }
