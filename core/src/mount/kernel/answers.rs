@@ -134,9 +134,12 @@ impl Kernel {
 fn validity_of_name(name: &Object, found: Option<Ino>, copies: &mut Copies, now: u64) -> Valid {
     let longest = longest(name, copies, now);
     let (entry, attr) = match found {
-        Some(ino) => {
-            (let_kernel_keep_name(copies, name, ino, longest, now), copies.let_kernel_keep_found(ino, longest, now))
-        }
+        Some(ino) => match copies.let_kernel_keep_listed(name, ino, (longest, 0), now) {
+            Some(until) => (until, until),
+            None => {
+                (let_kernel_keep_name(copies, name, ino, longest, now), copies.let_kernel_keep_found(ino, longest, now))
+            }
+        },
         None => (copies.let_kernel_keep(name, longest, now), 0),
     };
     Valid { entry, attr, ..Valid::default() }
