@@ -37,8 +37,13 @@ const WANTED: [InitFlags; 9] = [
 /// (Linux 6.2).
 pub(super) fn ask_for(config: &mut KernelConfig) -> bool {
     for wanted in WANTED {
-        if config.add_capabilities(wanted).is_err() {
-            tracing::warn!("this kernel lacks a feature of FUSE: {wanted:?}");
+        match config.add_capabilities(wanted) {
+            Ok(()) => {}
+            Err(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP) => tracing::warn!(
+                "shared mappings of files fail with \"No such device\" on this kernel. Programs that need them, like SQLite \
+                 in WAL mode, need Linux 6.6 or newer"
+            ),
+            Err(_) => tracing::warn!("this kernel lacks a feature of FUSE: {wanted:?}"),
         }
     }
     // Both values are within fuser's limits. If a later fuser refuses them, its defaults will do.
