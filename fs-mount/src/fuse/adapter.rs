@@ -314,12 +314,12 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn readdir(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: u64, reply: ReplyDirectory) {
-        let (call, done) = listing::fill(self.root.ino(number), offset, reply);
+        let (call, done) = listing::fill(self.root, number, offset, self.capacity.clone(), reply);
         self.call(who(request), call, done);
     }
 
     fn readdirplus(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        let (call, done) = listing::fill(self.root.ino(number), offset, reply);
+        let (call, done) = listing::fill(self.root, number, offset, self.capacity.clone(), reply);
         self.call(who(request), call, done);
     }
 

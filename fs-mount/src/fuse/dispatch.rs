@@ -3,6 +3,7 @@
 use super::answer::Refuse;
 use super::calls::who;
 use super::group_commit::GroupCommit;
+use super::listing::Capacity;
 use super::polling::Polling;
 use super::room::Room;
 use super::sizes::Sizes;
@@ -25,15 +26,27 @@ pub struct Adapter<C: Caller> {
     pub(super) sizes: Arc<Sizes>,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
+    pub(super) capacity: Capacity,
 }
 
 impl<C: Caller> Adapter<C> {
     pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, .. }: &MountOptions) -> Self {
-        let (expires_names, room, polling) = Default::default();
+        let (expires_names, room, polling, capacity) = Default::default();
         let writes_through = caller.writes_through();
         let group_commit = (parallel_writes && !writes_through).then(Arc::default);
         let sizes = Arc::new(Sizes::new(caller.clone()));
-        Adapter { caller, root, expires_names, writes_through, parallel_writes, group_commit, sizes, room, polling }
+        Adapter {
+            caller,
+            root,
+            expires_names,
+            writes_through,
+            parallel_writes,
+            group_commit,
+            sizes,
+            room,
+            polling,
+            capacity,
+        }
     }
 
     /// Begins a call, and has the sizes in its reply noted.

@@ -5,7 +5,7 @@
 
 use super::answer::{Refuse, left, unexpected};
 use super::convert::{GENERATION, KEPT, file_attr, file_type};
-use super::{Kept, OnDone};
+use super::{Kept, OnDone, Root};
 use baton_core::limits::LISTING_MAX;
 use baton_core::meta::ops::ReadDir;
 use baton_core::meta::{Answer, DirEntry, Query};
@@ -14,6 +14,8 @@ use baton_core::types::{Attr, Cookie, Errno, Ino, Kind, Stamp, Version};
 use fuser::{INodeNo, ReplyDirectory, ReplyDirectoryPlus};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 /// The inode number shown for `..`. Finding the real number would cost another call, and no program uses it. libfuse
@@ -24,7 +26,7 @@ const UNKNOWN: Ino = Ino(0xffff_ffff);
 pub(super) trait Page: Refuse {
     /// Whether the reply shows attributes.
     const ATTRS: bool;
-    /// The number of entries that fit, roughly: the C library reads 32 KiB at once.
+    /// The most entries that fit, roughly: the C library reads 32 KiB at once.
     const ROOM: u32;
     /// Adds an entry, which the kernel may keep for this long. Returns true if the reply was full.
     fn is_full_for(&mut self, entry: &DirEntry, kept: Duration) -> Result<bool, Errno>;
@@ -112,30 +114,86 @@ fn some_directory(ino: Ino) -> Attr {
     }
 }
 
-/// Returns the call for the entries after `offset`, and the function that puts its answer into the page and sends it.
-#[expect(private_bounds)]
-pub(super) fn fill<P: Page + Dots>(dir: Ino, offset: u64, mut page: P) -> (Call, OnDone) {
-    page.add_dots(dir, offset);
-    let after = if offset < Cookie::FIRST.0 { Cookie(0) } else { Cookie(offset) };
-    let query = Query::ReadDir(ReadDir { ino: dir, after, max: P::ROOM, attrs: P::ATTRS });
-    (Call::Ask(query), Box::new(move |result, kept| send(page, result, kept)))
+/// The number of entries that are asked for with the next page. fuser does not show the size of the kernel's buffer, which
+/// has only 4 KiB in Linux 6.12. An entry that does not fit costs work, and its recall has to wait for its time.
+#[derive(Clone)]
+pub(super) struct Capacity(Arc<AtomicU32>);
+
+impl Default for Capacity {
+    fn default() -> Capacity {
+        Capacity(Arc::new(AtomicU32::new(u32::MAX)))
+    }
 }
 
-/// Sends the entries of one answer, however few. A page that waited for more would outlast the times of the first ones.
-fn send(mut page: impl Page, result: Result<Done, Errno>, kept: Kept) {
-    let entries = match result {
-        Ok(Done::Answer(Answer::Listing { entries, .. })) => entries,
-        Ok(other) => return unexpected(page, &other),
-        Err(errno) => return page.refuse(errno),
-    };
-    let time = left(kept.entry);
-    for entry in &entries {
-        let is_kept = kept.subdirectories || entry.kind != Kind::Directory;
-        match page.is_full_for(entry, if is_kept { time } else { KEPT }) {
-            Ok(true) => break,
-            Ok(false) => {}
-            Err(errno) => return page.refuse(errno),
+impl Capacity {
+    fn get(&self) -> u32 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// Notes how many of the offered entries a page has taken. One entry too many shows when the pages become larger.
+    fn note(&self, taken: u32, offered: u32) {
+        if taken < offered {
+            self.0.store(taken + 1, Ordering::Relaxed);
+        } else if taken >= self.get() {
+            self.0.store(2 * taken, Ordering::Relaxed);
         }
     }
-    page.send();
+}
+
+/// Returns the call for the entries after `offset`, and the function that puts its answer into the page and sends it.
+/// The page gets one answer, however short. If it waited for more, it would outlast the times of its first entries.
+#[expect(private_bounds)]
+pub(super) fn fill<P: Page + Dots>(
+    root: Root,
+    number: INodeNo,
+    offset: u64,
+    capacity: Capacity,
+    mut page: P,
+) -> (Call, OnDone) {
+    let dir = root.ino(number);
+    page.add_dots(dir, offset);
+    let after = if offset < Cookie::FIRST.0 { Cookie(0) } else { Cookie(offset) };
+    let query = Query::ReadDir(ReadDir { ino: dir, after, max: P::ROOM.min(capacity.get()), attrs: P::ATTRS });
+    let done = move |result, kept| match result {
+        Ok(Done::Answer(Answer::Listing { entries, .. })) => match add_all(&mut page, &entries, kept, root) {
+            Ok(taken) => {
+                capacity.note(taken as u32, entries.len() as u32);
+                page.send();
+            }
+            Err(errno) => page.refuse(errno),
+        },
+        Ok(other) => unexpected(page, &other),
+        Err(errno) => page.refuse(errno),
+    };
+    (Call::Ask(query), Box::new(done))
+}
+
+/// Adds entries until the page is full, and returns their number.
+fn add_all(page: &mut impl Page, entries: &[DirEntry], kept: Kept, root: Root) -> Result<usize, Errno> {
+    let time = left(kept.entry);
+    for (taken, entry) in entries.iter().enumerate() {
+        // Only a lookup translates the number of the mount's top folder.
+        let is_kept = entry.kind != Kind::Directory || kept.subdirectories && entry.ino != root.0;
+        if page.is_full_for(entry, if is_kept { time } else { KEPT })? {
+            return Ok(taken);
+        }
+    }
+    Ok(entries.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_capacity_follows_the_kernels_buffer_and_not_short_directories() {
+        let capacity = Capacity::default();
+        let offer = |(entries, fit): (u32, u32)| {
+            let offered = entries.min(capacity.get());
+            capacity.note(offered.min(fit), offered);
+            offered
+        };
+        assert_eq!([(3, 24), (192, 24), (192, 24), (0, 24), (192, 24)].map(offer), [3, 192, 25, 0, 25]);
+        assert_eq!([(192, 200); 5].map(offer), [25, 50, 100, 192, 192]);
+    }
 }
