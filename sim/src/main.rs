@@ -40,6 +40,9 @@ struct Args {
     /// Let programs copy the files that they have made
     #[arg(long, requires = "ahead")]
     copies: bool,
+    /// Let programs list directories, and look at their subdirectories or change them
+    #[arg(long)]
+    walks: bool,
     /// Threads; every seed is run by one.
     #[arg(long, default_value_t = 1)]
     jobs: u64,
@@ -66,8 +69,14 @@ fn main() -> ExitCode {
         other => other.flatten(),
     };
     let (first, seeds) = args.seed.map_or((args.start, args.seeds), |seed| (seed, 1));
-    let plan =
-        |seed| Plan { planted, guests: args.guests, soft: args.soft, trace: args.trace, ..Plan::new(seed, size) };
+    let plan = |seed| Plan {
+        planted,
+        guests: args.guests,
+        soft: args.soft,
+        walks: args.walks,
+        trace: args.trace,
+        ..Plan::new(seed, size)
+    };
     let plan = |seed| if args.ahead { plan(seed).working_ahead() } else { plan(seed) };
     let plan = |seed| if args.copies { plan(seed).copying() } else { plan(seed) };
     std::panic::set_hook(Box::new(|_| {})); // a panic is reported as the seed's failure
@@ -121,8 +130,13 @@ fn report_failure(verdict: &Verdict, args: &Args) {
     }
     println!("seed {} FAILS: {}", verdict.seed, failure.what);
     let planted = args.planted.as_ref().map(|p| format!(" --planted {p}")).unwrap_or_default();
-    let flags =
-        [(args.guests, " --guests"), (args.ahead, " --ahead"), (args.soft, " --soft"), (args.copies, " --copies")];
+    let flags = [
+        (args.guests, " --guests"),
+        (args.ahead, " --ahead"),
+        (args.soft, " --soft"),
+        (args.copies, " --copies"),
+        (args.walks, " --walks"),
+    ];
     let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     println!("replay: cargo sim --seed {} --size {}{planted}{flags} --trace\n", verdict.seed, args.size);
 }

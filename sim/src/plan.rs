@@ -45,6 +45,8 @@ pub struct Plan {
     pub soft: bool,
     /// Programs copy the files that they have made.
     pub copies: bool,
+    /// Programs mostly list directories, and look at their subdirectories or change them.
+    pub walks: bool,
     /// Mounts work ahead, on a cluster whose version and disks allow it.
     pub ahead: bool,
     /// If they do, one act in this many leaves the home directory of its mount.
@@ -81,6 +83,7 @@ impl Plan {
             guests: false,
             soft: false,
             copies: false,
+            walks: false,
             ahead: false,
             roams: [5, 25, 100][draw(11, 3) as usize],
             locks_at_home: false,

@@ -45,6 +45,8 @@ pub enum Planted {
     ListedAttributesKept,
     /// A kernel keeps the entries of a listing though the mount has no copies of them.
     ListingUncovered,
+    /// A kernel keeps the subdirectories of a listing for a second longer than it may.
+    ListedDirectoriesKept,
     /// A recall misses the copy of the name of a file that came with a listing.
     ListedNameUnrecalled,
     /// A recall misses the copy of the rights of a file that came with a listing.
@@ -102,7 +104,7 @@ pub enum Planted {
 }
 
 impl Planted {
-    pub const ALL: [Planted; 34] = [
+    pub const ALL: [Planted; 35] = [
         Planted::EarlyPersisted,
         Planted::StaleReader,
         Planted::SliceNotStored,
@@ -123,6 +125,7 @@ impl Planted {
         Planted::ListedNamesKept,
         Planted::ListedAttributesKept,
         Planted::ListingUncovered,
+        Planted::ListedDirectoriesKept,
         Planted::ListedNameUnrecalled,
         Planted::ListedRightsUnrecalled,
         Planted::ListedFileUnrecalled,
@@ -178,6 +181,7 @@ impl Planted {
             Planted::ListedNamesKept => "listed-names-kept",
             Planted::ListedAttributesKept => "listed-attributes-kept",
             Planted::ListingUncovered => "listing-uncovered",
+            Planted::ListedDirectoriesKept => "listed-directories-kept",
             Planted::ListedNameUnrecalled => "listed-name-unrecalled",
             Planted::ListedRightsUnrecalled => "listed-rights-unrecalled",
             Planted::ListedFileUnrecalled => "listed-file-unrecalled",

@@ -232,6 +232,19 @@ fn a_kernel_that_keeps_too_much_of_a_listing_is_seen() {
 }
 
 #[test]
+fn a_kernel_keeps_listed_directories_only_until_they_change() {
+    let plan = |seed| Plan { walks: true, ..Plan::new(seed, Size::Small) };
+    for seed in 1..=6 {
+        for plan in [plan(seed), plan(seed).working_ahead()] {
+            let failure = run(plan).failure;
+            assert!(failure.is_none(), "seed {seed}: {failure:?}");
+        }
+    }
+    let planted = Some(Planted::ListedDirectoriesKept);
+    assert!((1..=50).any(|seed| run(Plan { planted, ..plan(seed) }).failure.is_some()));
+}
+
+#[test]
 fn pages_that_a_kernel_keeps_though_told_to_forget_them_are_seen() {
     is_seen(Planted::PagesKept, 20);
 }

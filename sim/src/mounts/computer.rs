@@ -2,7 +2,7 @@
 //!
 //! Only the mount steps the machine. So a function here returns the machine's next input, if there is one.
 
-use super::mistakes::really_kept;
+use super::mistakes::{kept_longer, really_kept};
 use super::shell::Shell;
 use crate::check::{Act, Saw};
 use crate::kernel::directories::{is_being_changed, is_locked, keeps_from_forgetting};
@@ -185,6 +185,9 @@ impl Computer {
             return None;
         }
         process.lockable = scene.lockable();
+        if scene.plan.walks && !scene.calm {
+            process.plan_walk(&mut scene.rng);
+        }
         if scene.plan.copies && !scene.calm {
             process.plan_copies(&mut scene.rng);
         }
@@ -362,6 +365,9 @@ impl Computer {
             let since = self.processes[at].since;
             let valid = really_kept(scene, &pending.act, shell.clock().mono(scene.now), valid);
             self.kernel.hear(&pending.act, since, &outcome, valid);
+            if let Some((directories, longer)) = kept_longer(scene, &outcome, valid) {
+                self.kernel.hear(&pending.act, since, &directories, longer);
+            }
             if let Some(read) = self.processes[at].reads.take() {
                 outcome = match self.kernel.page_reply(read, since, outcome, valid) {
                     PageReply::Done(outcome) => outcome,

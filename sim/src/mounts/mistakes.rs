@@ -1,13 +1,14 @@
 //! The mistakes that a mount's shell makes on purpose with the messages between its machine and the node.
 
 use crate::check::Act;
+use crate::kernel::Outcome;
 use crate::planted::Planted;
 use crate::scene::Scene;
 use baton_core::meta::ops::{Return, WriteAt};
 use baton_core::meta::{Answer, Op, Record, Terms};
-use baton_core::mount::Valid;
+use baton_core::mount::{Done, Valid};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
-use baton_core::types::{Object, SessionId};
+use baton_core::types::{Kind, Object, SessionId};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -179,6 +180,16 @@ pub(super) fn really_kept(scene: &mut Scene, act: &Act, now: u64, valid: Valid) 
         (Some(Planted::MadeAttributesKept), true) if makes => longer_attributes,
         _ => valid,
     }
+}
+
+/// Returns the subdirectories of a listing with their times, if the kernel keeps them for longer than it may.
+pub(super) fn kept_longer(scene: &Scene, outcome: &Outcome, valid: Valid) -> Option<(Outcome, Valid)> {
+    let Ok(Done::Answer(Answer::Listing { entries, end })) = outcome else { return None };
+    (valid.subdirectories && scene.plan.planted == Some(Planted::ListedDirectoriesKept)).then(|| {
+        let entries = entries.iter().filter(|entry| entry.kind == Kind::Directory).cloned().collect();
+        let longer = Valid { entry: valid.entry + 1_000_000, attr: valid.attr + 1_000_000, ..valid };
+        (Ok(Done::Answer(Answer::Listing { entries, end: *end })), longer)
+    })
 }
 
 /// Swaps a change that was made ahead with the command after it, which no program waits for either.

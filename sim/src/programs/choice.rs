@@ -51,6 +51,27 @@ impl Process {
         }
     }
 
+    /// Usually plans a listing, looks at directories, and perhaps a change of one. Names change seldom, because kernels
+    /// keep no entries of a directory in which they do.
+    pub(crate) fn plan_walk(&mut self, rng: &mut Rng) {
+        if !self.script.is_empty() || !self.locked.is_empty() || rng.one_in(3) {
+            return;
+        }
+        let [some, ino] = [(); 2].map(|()| *rng.pick(&self.dirs).unwrap_or(&Ino::ROOT));
+        let dir = if rng.one_in(2) { Ino::ROOT } else { some };
+        let [name, new_name] = [(); 2].map(|()| rng.below(NAMES) as NameId);
+        let change = match rng.below(32) {
+            _ if self.dirs.len() < 3 => Some(Act::Mkdir { dir, name }),
+            0..=5 => Some(Act::Chmod { ino, mode: 0o700 | rng.below(64) as u16 }),
+            6..=8 => Some(Act::Chown { ino, uid: rng.below(100) as u32 }),
+            9 => Some(Act::Rename { dir, name, new_dir: ino, new_name, how: RenameHow::Replace }),
+            _ => None,
+        };
+        self.script.extend([Act::List { dir }, Act::Lookup { dir, name }, Act::Owner { dir, name: new_name }]);
+        self.script.extend(change);
+        self.script.extend([Act::Mode { ino }, Act::Mode { ino: some }]);
+    }
+
     /// Chooses the next act in the mount's home directory, where delegations last and journals grow.
     pub(crate) fn next_act_at_home(&mut self, rng: &mut Rng, mount: usize) -> (Act, Option<Held>) {
         if self.home.is_empty() && self.script.is_empty() {
