@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::{fs, io};
 
+/// The name of the threads in which the mount asks for a size.
+pub(super) const STAT_THREAD: &str = "baton-stat";
+
 #[derive(Clone)]
 pub(super) struct Inode {
     descriptor: Arc<OwnedFd>,
@@ -42,7 +45,7 @@ impl Inode {
 
     pub(super) fn on_thread(&self, ask: impl FnOnce(Inode) -> bool + Send + 'static) -> io::Result<JoinHandle<bool>> {
         let inode = self.clone();
-        std::thread::Builder::new().name("baton-stat".into()).spawn(move || ask(inode))
+        std::thread::Builder::new().name(STAT_THREAD.into()).spawn(move || ask(inode))
     }
 
     fn size(&self, how: AtFlags) -> io::Result<u64> {

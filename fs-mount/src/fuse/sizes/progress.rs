@@ -1,6 +1,7 @@
 //! Finds out in `/proc` how far a thread has got with its reply.
 
 use super::bounds::Untaken;
+use super::inode::STAT_THREAD;
 use crate::fuse::{procfs, status_field};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,6 +60,10 @@ impl Observer {
 fn at_page(thread: u32) -> Progress {
     match std::fs::read_to_string(format!("/proc/{thread}/stack")) {
         Ok(stack) if stack.contains("truncate_inode_pages") => Progress::WaitsToClear,
+        // The mount's own `stat` reads no page.
+        Err(_) if procfs::read(thread, "comm").is_some_and(|name| name.trim_end() == STAT_THREAD) => {
+            Progress::WaitsToClear
+        }
         _ => Progress::WaitsForPage,
     }
 }
