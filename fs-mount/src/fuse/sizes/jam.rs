@@ -12,10 +12,10 @@
 //! The mount breaks this circle with a `stat` of its own, which it answers with the thread's size once more. No program
 //! sees that answer, and the kernel clears nothing that the thread would not clear anyway.
 
-use super::Sizes;
 use super::bounds::{Unsent, Untaken};
 use super::inode::Inode;
 use super::progress::{Observer, Progress};
+use super::{File, Sizes};
 use crate::fuse::Who;
 use baton_core::types::{Attr, Ino};
 use std::io;
@@ -45,11 +45,12 @@ impl Sizes {
             is_answered
         })
     }
+}
 
+impl File {
     /// Puts the earlier size into the answer to such a `stat`, which then has to go out at once.
-    pub(super) fn repeat_size(&self, who: Who, attr: &mut Attr) -> Option<Unsent> {
-        let (size, unsent) =
-            self.with(attr.ino, |file| file.bounds.repeat(*file.restoring.get(&who.pid)?, who.pid, Instant::now()))??;
+    pub(super) fn repeat_size(&mut self, who: Who, attr: &mut Attr) -> Option<Unsent> {
+        let (size, unsent) = self.bounds.repeat(*self.restoring.get(&who.pid)?, who.pid, Instant::now())?;
         attr.size = size;
         Some(unsent)
     }

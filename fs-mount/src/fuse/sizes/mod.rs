@@ -71,6 +71,8 @@ struct Noted {
     unsent: Option<Unsent>,
     /// The files for which the reply has to wait, each with its effect there.
     waits: Vec<(Ino, Untaken)>,
+    /// Whether the reply has got an earlier size, to end a [`jam`].
+    is_repeated: bool,
 }
 
 /// The reply to a write whose size was noted. It may still fail, if the write has to be synced.
@@ -116,18 +118,13 @@ impl Sizes {
         };
         let (sizes, has_only_handle) = (self.clone(), matches!(call, Call::Open { .. }));
         Box::new(move |mut outcome, kept| {
-            if let Ok(Done::Answer(Answer::Attr(attr))) = &mut outcome
-                && let Some(_unsent) = sizes.repeat_size(who, attr)
-            {
-                return done(outcome, Kept::default());
-            }
             if let Ok(Done::Opened { attr, .. }) = &outcome {
                 sizes.opened(attr, kept.pages);
             }
-            let (Ok(answer), false) = (&outcome, has_only_handle) else { return done(outcome, kept) };
+            let (Ok(answer), false) = (&mut outcome, has_only_handle) else { return done(outcome, kept) };
             let noted = sizes.note(who, extends, answer);
             // The mount relies on a name's reply to arrive soon.
-            let kept = if noted.waits.is_empty() { kept } else { Kept::default() };
+            let kept = if noted.waits.is_empty() && !noted.is_repeated { kept } else { Kept::default() };
             sizes.send(noted, move |_unsent| done(outcome, kept));
         })
     }
@@ -139,10 +136,10 @@ impl Sizes {
         who: Who,
         at: Option<(Ino, u64)>,
         reply: R,
-        done: Done,
+        mut done: Done,
         send: impl FnOnce(Written<R>, Done) + Send + 'static,
     ) {
-        let noted = self.note(who, at, &done);
+        let noted = self.note(who, at, &mut done);
         let (sizes, extends) = (self.clone(), at.map(|(ino, _)| ino));
         self.send(noted, move |_unsent| send(Written { reply, sizes, extends, _unsent }, done));
     }
@@ -164,9 +161,15 @@ impl Sizes {
         }
     }
 
-    /// Notes the sizes in a reply. `extends` has the position to which the kernel adds the reply's number of bytes.
-    fn note(&self, who: Who, extends: Option<(Ino, u64)>, done: &Done) -> Noted {
+    /// Notes the sizes in a reply, or repeats an earlier one in it to end a [`jam`]. `extends` has the position to which
+    /// the kernel adds the reply's number of bytes.
+    fn note(&self, who: Who, extends: Option<(Ino, u64)>, done: &mut Done) -> Noted {
         let (mut noted, mut files) = (Noted::default(), self.files());
+        if let Done::Answer(Answer::Attr(attr)) = done
+            && let unsent @ Some(_) = files.get_mut(&attr.ino).and_then(|file| file.repeat_size(who, attr))
+        {
+            return Noted { unsent, is_repeated: true, ..noted };
+        }
         let mut reply = |ino, effect: Effect, size: Option<u64>| {
             let Some(file) = files.get_mut(&ino) else { return };
             let now = Instant::now();
@@ -181,7 +184,7 @@ impl Sizes {
             }
         };
         let mut show = |attr: &Attr| reply(attr.ino, Effect::Sets(attr.size), Some(attr.size));
-        match (extends, done) {
+        match (extends, &*done) {
             (Some((ino, at)), Done::Written { len, attr, .. }) => {
                 reply(ino, Effect::Extends(at + len), Some(attr.size))
             }
@@ -200,7 +203,7 @@ impl Sizes {
 /// The order of replies.
 impl Sizes {
     /// Sends a reply as soon as it is its turn at all of its files.
-    fn send(self: Arc<Self>, Noted { unsent, waits }: Noted, send: impl FnOnce(Option<Unsent>) + Send + 'static) {
+    fn send(self: Arc<Self>, Noted { unsent, waits, .. }: Noted, send: impl FnOnce(Option<Unsent>) + Send + 'static) {
         if waits.is_empty() {
             return send(unsent);
         }
@@ -281,7 +284,10 @@ fn hold<F: FnOnce(bool) + Send + 'static>(reply: F) {
     match std::thread::Builder::new().name("baton-size".into()).spawn(move || take.recv().map(|reply| reply(true))) {
         Ok(_detached) => drop(give.send(reply)),
         Err(error) => {
-            tracing::warn!(%error, "no thread can check a file's size, so a read may end at an old one");
+            static LOGGED: Once = Once::new();
+            LOGGED.call_once(|| {
+                tracing::warn!(%error, "no thread can check a file's size, so a read may end at an old one");
+            });
             reply(false);
         }
     }

@@ -92,7 +92,7 @@ impl Sizes {
     fn check(self: Arc<Self>, mut reader: Reader, (ino, span): (Ino, Span), outcome: Outcome, kept: Kept) {
         let pid = reader.who.pid;
         let Some(inode) = self.device.get().and_then(|device| Inode::find(pid, device, ino, &self.inodes)) else {
-            if is_hidden(pid) {
+            if !self.unseen.is_completed() && is_hidden(pid) {
                 self.unseen.call_once(|| {
                     tracing::warn!(
                         "a program that this mount cannot see reads a file whose size changes, and may find a wrong end. \
@@ -126,11 +126,11 @@ impl Sizes {
             if has_changed || has_failed(&mut asking) || has_failed(&mut restoring) {
                 return Some(false);
             }
-            let jam = self.jammed_by(ino);
+            let jam = if has_pages { self.jammed_by(ino) } else { None };
             let may_come = |(_, progress)| match progress {
                 Progress::Woken => true,
                 // In a jam, these wait until the page has been dropped.
-                Progress::Unsent => jam.is_none() || !has_pages,
+                Progress::Unsent => jam.is_none(),
                 // That thread's size may be repeated.
                 Progress::WaitsToClear => !has_pages,
                 Progress::WaitsForPage | Progress::Done => false,
@@ -139,8 +139,7 @@ impl Sizes {
                 return None;
             }
             let cached = inode.cached_size().ok();
-            let is_outgrown =
-                |reply: &Untaken| has_pages && reply.can_be_repeated() && cached > Some(reply.effect.size());
+            let is_outgrown = |reply: &Untaken| reply.can_be_repeated() && cached > Some(reply.effect.size());
             if let Some(reply) = jam.filter(is_outgrown) {
                 restoring = restoring.take().or_else(|| self.restore(&inode, ino, &reply).ok());
             } else if cached.is_some_and(|size| span.contains(&size)) {
