@@ -190,12 +190,11 @@ impl Copies {
     /// Returns until when the kernel may keep the attributes that come with a name. If the kernel does not know the object
     /// yet, it cannot be told to forget them while they are on their way. The kernel says so, and a recall of the object
     /// then waits until their time is over.
-    pub(super) fn let_kernel_keep_found(&mut self, ino: Ino, longest: u64, now: u64) -> u64 {
-        let object = &Object::Whole(ino);
-        let until = self.let_kernel_keep(object, longest, now);
-        if let Some(times) = self.cache.use_copy(object, now).filter(|_| until > 0) {
-            times.sure_until = times.sure_until.max(until + KERNEL_ROUNDS_US);
-        }
+    pub(super) fn let_kernel_keep_found(&mut self, ino: Ino, (longest, late): (u64, u64), now: u64) -> u64 {
+        let [until, notified] = [longest, longest + late].map(|time| self.within_lease(now + time));
+        let Some(times) = self.cache.use_copy(&Object::Whole(ino), now).filter(|_| until > now) else { return 0 };
+        times.until = times.until.max(notified + KERNEL_ROUNDS_US);
+        times.sure_until = times.sure_until.max(until + KERNEL_ROUNDS_US);
         until
     }
 

@@ -1,7 +1,7 @@
 //! A call as the kernel sees it: whether the answer may go out yet, for how long the kernel may keep it, and what the
 //! kernel has afterwards.
 
-use super::owners::let_kernel_keep_name;
+use super::owners::let_kernel_keep_entry;
 use super::{Context, Kernel, QUIET_US};
 use crate::meta::{Answer, Query};
 use crate::mount::call::{Call, CallId, Done, End, Running};
@@ -133,16 +133,10 @@ impl Kernel {
 /// Returns for how long the kernel may keep a name, and the attributes of the object that it stands for.
 fn validity_of_name(name: &Object, found: Option<Ino>, copies: &mut Copies, now: u64) -> Valid {
     let longest = longest(name, copies, now);
-    let (entry, attr) = match found {
-        Some(ino) => match copies.let_kernel_keep_listed(name, ino, (longest, 0), now) {
-            Some(until) => (until, until),
-            None => {
-                (let_kernel_keep_name(copies, name, ino, longest, now), copies.let_kernel_keep_found(ino, longest, now))
-            }
-        },
-        None => (copies.let_kernel_keep(name, longest, now), 0),
-    };
-    Valid { entry, attr, ..Valid::default() }
+    match found {
+        Some(ino) => let_kernel_keep_entry(copies, name, ino, (longest, 0), now),
+        None => Valid { entry: copies.let_kernel_keep(name, longest, now), ..Valid::default() },
+    }
 }
 
 /// Returns for how long the kernel may know a name: the longer, the longer nobody has asked the name back.

@@ -10,7 +10,7 @@
 //!   place and cannot move it, the kernel skips that entry and looks it up later ([`locations`](super::locations)).
 //! * A directory whose names other mounts change is left out. Each change would wait for a notice to the kernel.
 
-use super::owners::let_kernel_keep_name;
+use super::owners::let_kernel_keep_entry;
 use crate::meta::DirEntry;
 use crate::mount::copies::Copies;
 use crate::mount::told::Valid;
@@ -52,26 +52,19 @@ impl Listings {
 
     /// Returns until when the kernel may keep these entries. It may not unless the mount has copies of all the files.
     pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], copies: &mut Copies, now: u64) -> Valid {
-        if self.contested.contains_key(&dir) {
+        let name = |entry: &DirEntry| Object::Entry(dir, entry.name.clone());
+        let is_file = |entry: &&DirEntry| entry.kind != Kind::Directory;
+        let is_held = |entry: &DirEntry| copies.cache.holds_all_of(&name(entry), entry.ino);
+        if self.contested.contains_key(&dir) || !entries.iter().filter(is_file).all(is_held) {
             return Valid::default();
         }
-        let (directories, files): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.kind == Kind::Directory);
-        let held = |entries: Vec<&DirEntry>| {
-            let names = Vec::from_iter(entries.iter().map(|entry| (Object::Entry(dir, entry.name.clone()), entry.ino)));
-            names.iter().all(|(name, ino)| copies.cache.holds_all_of(name, *ino)).then_some(names)
-        };
-        let Some(files) = held(files) else { return Valid::default() };
-        let directories = held(directories).filter(|_| !self.leaves_out_subdirectories);
-        let kept = time_to_keep(dir, copies, now);
-        let keep = |(name, ino): &(Object, Ino)| {
-            copies.let_kernel_keep_listed(name, *ino, (kept, LATE_US), now).unwrap_or_else(|| {
-                let_kernel_keep_name(copies, name, *ino, kept + LATE_US, now);
-                copies.let_kernel_keep(&Object::Whole(*ino), kept + LATE_US, now);
-                copies.let_kernel_keep_found(*ino, kept, now)
-            })
-        };
-        let until = files.iter().chain(directories.iter().flatten()).map(keep).min().unwrap_or(0);
-        Valid { entry: until, attr: until, subdirectories: until > 0 && directories.is_some(), ..Valid::default() }
+        let subdirectories =
+            !self.leaves_out_subdirectories && entries.iter().filter(|entry| !is_file(entry)).all(is_held);
+        let times = (time_to_keep(dir, copies, now), LATE_US);
+        let keep = |entry: &DirEntry| let_kernel_keep_entry(copies, &name(entry), entry.ino, times, now);
+        let kept = entries.iter().filter(|entry| subdirectories || is_file(entry)).map(keep);
+        let until = kept.map(|valid| valid.entry.min(valid.attr)).min().unwrap_or(0);
+        Valid { entry: until, attr: until, subdirectories: subdirectories && until > 0, ..Valid::default() }
     }
 }
 

@@ -20,6 +20,7 @@
 
 use super::lookups::ANSWER_US;
 use crate::mount::copies::Copies;
+use crate::mount::told::Valid;
 use crate::types::{Attr, Ino, Object};
 use std::collections::BTreeMap;
 
@@ -60,8 +61,24 @@ impl Owners {
     }
 }
 
-/// Returns until when the kernel, which is about to be told what a name stands for, may know it; 0 if not at all.
-pub(super) fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: Ino, longest: u64, now: u64) -> u64 {
+/// Returns until when the kernel may keep a name, and the attributes that come with it; 0 if not at all. Recalls send
+/// notices for `late` longer.
+pub(super) fn let_kernel_keep_entry(
+    copies: &mut Copies,
+    name: &Object,
+    found: Ino,
+    (longest, late): (u64, u64),
+    now: u64,
+) -> Valid {
+    if let Some(until) = copies.let_kernel_keep_listed(name, found, (longest, late), now) {
+        return Valid { entry: until, attr: until, ..Valid::default() };
+    }
+    let notified = let_kernel_keep_name(copies, name, found, longest + late, now);
+    let attr = copies.let_kernel_keep_found(found, (longest, late), now);
+    Valid { entry: notified.min(now + longest), attr, ..Valid::default() }
+}
+
+fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: Ino, longest: u64, now: u64) -> u64 {
     if copies.cache.use_copy(&Object::Rights(found), now).is_none() {
         return 0;
     }
