@@ -121,9 +121,11 @@ impl Page {
         for (kind, name, help, value) in [
             ("counter", "baton_mount_answered_here_total", "Questions answered from copies.", stats.answered_here),
             ("counter", "baton_mount_asked_total", "Questions that a node was asked.", stats.asked),
+            ("counter", "baton_mount_listed_total", "Directory entries that nodes have sent.", stats.listed),
             ("gauge", "baton_mount_copies", "Objects of which this mount has copies.", stats.copies),
             ("gauge", "baton_mount_delegated", "Objects that this mount holds exclusively.", stats.delegated),
             ("counter", "baton_mount_recalled_total", "Copies that were asked back.", stats.recalled),
+            ("counter", "baton_mount_evicted_total", "Copies that went because the cache was full.", stats.evicted),
             ("gauge", "baton_mount_calls_waiting", "Calls of programs under way.", stats.running),
             ("gauge", "baton_mount_open_files", "Files and directories that programs have open.", stats.open),
             ("gauge", "baton_mount_linked", "1 while a node answers.", u64::from(stats.linked)),

@@ -193,8 +193,11 @@ pub struct Stats {
     /// Questions answered from copies, and those that a node was asked.
     pub answered_here: u64,
     pub asked: u64,
-    /// Copies that were asked back.
+    /// Directory entries that nodes have sent.
+    pub listed: u64,
+    /// Copies that were asked back, and those that went because the cache was full.
     pub recalled: u64,
+    pub evicted: u64,
     /// Objects of which there are copies.
     pub copies: u64,
     /// Objects that are delegated to the mount.

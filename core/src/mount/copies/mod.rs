@@ -161,7 +161,8 @@ impl Copies {
 
     /// Notes whether a listing brought copies of its page and its entries.
     pub(super) fn listed(&mut self, reply: &Reply, facts: &[Fact]) {
-        if let Reply::Done(Answer::Listing { .. }) = reply {
+        if let Reply::Done(Answer::Listing { entries, .. }) = reply {
+            self.stats.listed += entries.len() as u64;
             self.lists_whole =
                 facts.iter().any(Fact::is_page) && facts.iter().any(|fact| matches!(fact.object, Object::Entry(..)));
         }
@@ -295,7 +296,9 @@ impl Copies {
     /// Returns copies that the kernel knows nothing of, and that have to go back now.
     pub(super) fn unused(&mut self, is_in_use: impl Fn(&Object) -> bool, now: u64) -> Vec<Object> {
         let is_full = self.is_nearly_full();
-        self.eviction.sweep(&mut self.cache, is_full, is_in_use, now)
+        let unused = self.eviction.sweep(&mut self.cache, is_full, is_in_use, now);
+        self.stats.evicted += if is_full { unused.len() as u64 } else { 0 };
+        unused
     }
 
     /// Gives copies back of the mount's own accord.
