@@ -8,7 +8,8 @@
 //!   pages meanwhile, one at a time. It gets as far ahead as the listing has come, because `find` reads 100,000 names
 //!   and then pauses to look at them.
 //! * **It walks a tree** (`ls -R`, `du`, `rsync`). When it lists a directory that another listing has just shown, the
-//!   mount lists the directories beside and below that one, unless it has them.
+//!   mount lists the directories beside and below that one, unless it has them. It goes depth first, in the order of the
+//!   listing or of the names, because a full cache cannot keep a guess for long.
 //!
 //! The inputs are the questions that copies could not answer, and the node's answers. The outputs are ordinary
 //! listings, which bring ordinary copies. So a wrong guess costs time, and never gives a wrong answer. A guess
@@ -18,18 +19,20 @@
 //! * at most [`UNDER_WAY_MAX`] guesses are unanswered;
 //! * one question of a program causes at most [`DIRECTORIES_AHEAD`] guesses.
 
-use super::copies::{Copies, FILE_BYTES};
+use super::copies::Copies;
 use super::session::Question;
 use super::under_way::NOBODY;
 use crate::limits::LISTING_MAX;
 use crate::meta::ops::ReadDir;
 use crate::meta::{Answer, DirEntry, Fact, Query, Record, Value};
 use crate::session::Reply;
-use crate::types::{Cookie, Ino, Kind};
+use crate::types::{Cookie, Ino, Kind, Name, Object};
 use std::collections::VecDeque;
 
 const UNDER_WAY_MAX: usize = 32;
+/// The most and the fewest directories that are listed ahead of a walk, depending on the room in the cache.
 const DIRECTORIES_AHEAD: usize = 64;
+const DIRECTORIES_AHEAD_MIN: usize = 4;
 /// A directory that is listed ahead counts once for each so many entries of its first page.
 const ENTRIES_AHEAD: usize = 256;
 /// The most directories that are remembered for a walk.
@@ -43,8 +46,6 @@ const CLOSE: u64 = 128;
 const NEIGHBOURS_APART: usize = 64;
 /// The pages that are listed ahead of a program in a long directory, at first.
 const PAGES_AHEAD: usize = 3;
-/// The memory that the copies of one page take, roughly.
-const PAGE_BYTES: usize = LISTING_MAX * FILE_BYTES;
 /// A pattern ends with a pause of this length. So a person who types `ls` twice starts no walk.
 const PATTERN_US: u64 = 1_000_000;
 
@@ -58,8 +59,6 @@ pub(super) struct Ahead {
     ended: Option<(Ino, Cookie)>,
     /// The number of pages that have followed each other up to there.
     streak: usize,
-    /// The memory for the pages that are listed ahead.
-    pub(super) room: usize,
     /// The number of directories that may still be listed for the walk.
     credit: usize,
     pages: VecDeque<Page>,
@@ -77,9 +76,15 @@ struct Run {
     more: usize,
     /// Whether the program goes from old entries to new ones, against the order of a listing.
     is_upwards: bool,
+    /// Whether the program looks the names up, and does not list them.
+    is_for_lookups: bool,
 }
 
 impl Run {
+    fn for_listing(listing: ReadDir, more: usize) -> Run {
+        Run { listing, more, is_upwards: false, is_for_lookups: false }
+    }
+
     /// Returns the next page after this answer.
     fn next(self, entries: &[DirEntry], end: bool) -> Option<Run> {
         let (page, after) = (LISTING_MAX as u64, self.listing.after.0);
@@ -96,6 +101,9 @@ struct Shown {
     parent: Ino,
     dir: Ino,
     cookie: Cookie,
+    name: Name,
+    /// Whether its guess is under way. It keeps the place for its subdirectories meanwhile.
+    is_guessed: bool,
     /// The number of entries in its first page, rounded up to a multiple of [`ENTRIES_AHEAD`].
     entries: usize,
 }
@@ -104,7 +112,11 @@ impl Shown {
     fn new(parent: Ino, entry: &DirEntry) -> Shown {
         let size = entry.attr.as_ref().map_or(0, |attr| attr.size as usize);
         let entries = (size + 1).next_multiple_of(ENTRIES_AHEAD).min(LISTING_MAX);
-        Shown { parent, dir: entry.ino, cookie: entry.cookie, entries }
+        Shown { parent, dir: entry.ino, cookie: entry.cookie, name: entry.name.clone(), is_guessed: false, entries }
+    }
+
+    fn objects(&self) -> [Object; 3] {
+        [Object::Entry(self.parent, self.name.clone()), Object::Rights(self.dir), Object::Whole(self.dir)]
     }
 }
 
@@ -140,13 +152,31 @@ impl Ahead {
     }
 
     /// Notes that a program's question goes to the node.
-    pub(super) fn missed(&mut self, query: &Query, now: u64) {
+    pub(super) fn missed(&mut self, query: &Query, copies: &Copies, now: u64) {
         let Query::ReadDir(ReadDir { ino, after: Cookie(0), .. }) = query else { return };
         self.end_pattern_after_pause(now);
-        if let Some(Shown { parent, .. }) = self.take_shown(*ino) {
-            self.shown.sort_by_key(|shown| shown.parent == parent);
-            self.credit = DIRECTORIES_AHEAD;
+        if let Some(reached) = self.take_shown(*ino).filter(|_| copies.have_room_for_guess()) {
+            let is_random = self.go_on_from(&reached) > DIRECTORIES_AHEAD;
+            let room = if is_random && copies.is_crowded() { 0 } else { copies.room_ahead() };
+            self.credit = (room / ENTRIES_AHEAD).clamp(DIRECTORIES_AHEAD_MIN, DIRECTORIES_AHEAD);
         }
+    }
+
+    /// Makes the directories beside this one the next ones, in the order in which the walk has skipped fewer of them.
+    /// The skipped ones come after the others. Returns their number.
+    fn go_on_from(&mut self, reached: &Shown) -> usize {
+        let mut beside = Vec::from_iter(self.shown.extract_if(.., |shown| shown.parent == reached.parent));
+        let skipped_by_name = beside.iter().filter(|other| other.name < reached.name).count();
+        let skipped_in_listing = beside.iter().filter(|other| other.cookie > reached.cookie).count();
+        if skipped_by_name < skipped_in_listing {
+            beside.sort_by(|one, other| other.name.cmp(&one.name));
+            beside.rotate_right(skipped_by_name);
+        } else {
+            beside.sort_by_key(|other| other.cookie);
+            beside.rotate_right(skipped_in_listing);
+        }
+        self.shown.append(&mut beside);
+        skipped_by_name.min(skipped_in_listing)
     }
 
     fn take_shown(&mut self, dir: Ino) -> Option<Shown> {
@@ -157,9 +187,6 @@ impl Ahead {
     /// Notes an answer of the node. An answer without copies starts no guesses, because these would bring none either.
     pub(super) fn answered(&mut self, asked: &Question, reply: &Reply, facts: &[Fact], copies: &Copies, now: u64) {
         let (call, query) = (asked.call, &asked.query);
-        if let (NOBODY, Query::ReadDir(list)) = (call, query) {
-            self.under_way.extract_if(.., |place| *place == (list.ino, list.after)).next();
-        }
         let name = facts.iter().find_map(|fact| match &fact.record {
             Record::Value(_, Some(Value::Entry(entry))) | Record::File(entry, _) => Some(entry.cookie),
             _ => None,
@@ -169,16 +196,31 @@ impl Ahead {
         match (query, reply, name) {
             (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, copies, now),
             (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, end }), Some(_)) => {
+                // A walk looks up evicted directories. Their page also has those that the walk has passed.
+                let may_be_passed = run.as_ref().is_some_and(|run| run.is_for_lookups) && copies.is_crowded();
+                if !may_be_passed {
+                    self.show(list, entries);
+                }
                 // A single missing page means only that one of its files has changed.
                 self.streak = if self.ended == Some((list.ino, list.after)) { self.streak + 1 } else { 0 };
                 self.ended = entries.last().map(|last| (list.ino, last.cookie));
                 let is_long = call != NOBODY && list.attrs && self.streak > 0 && facts.iter().any(Fact::is_page);
-                let begun = is_long.then(|| Run { listing: list.clone(), more: self.pages_ahead(), is_upwards: false });
-                self.due = run.or(begun).and_then(|run| run.next(entries, *end)).or(self.due.take());
-                self.show(list, entries);
+                let begun = is_long.then(|| Run::for_listing(list.clone(), self.pages_ahead(copies)));
+                let next = run.or(begun).and_then(|run| run.next(entries, *end));
+                self.due = next.filter(|run| !copies.have_beginning(&run.listing)).or(self.due.take());
                 self.listed = now;
             }
             _ => {}
+        }
+        if let (NOBODY, Query::ReadDir(list)) = (call, query) {
+            self.end_guess(list);
+        }
+    }
+
+    fn end_guess(&mut self, page: &ReadDir) {
+        self.under_way.extract_if(.., |place| *place == (page.ino, page.after)).next();
+        if page.after == Cookie(0) {
+            self.take_shown(page.ino);
         }
     }
 
@@ -193,8 +235,10 @@ impl Ahead {
         if page.after == Cookie(0) {
             self.shown.retain(|shown| !is_sibling(shown));
         }
-        let at = self.shown.iter().position(is_sibling).unwrap_or(self.shown.len());
-        below.retain(|entry| self.shown.get(at).is_none_or(|last| entry.cookie < last.cookie));
+        let last = self.shown.iter().filter(|shown| is_sibling(shown)).map(|shown| shown.cookie).min();
+        below.retain(|entry| last.is_none_or(|last| entry.cookie < last));
+        let at = self.shown.iter().position(|shown| is_sibling(shown) || shown.is_guessed && shown.dir == page.ino);
+        let at = at.unwrap_or(self.shown.len());
         self.shown.splice(at..at, below.into_iter().map(|entry| Shown::new(page.ino, entry)));
         self.shown.drain(..self.shown.len().saturating_sub(SHOWN_MAX));
     }
@@ -215,7 +259,7 @@ impl Ahead {
                 page.is_listed =
                     page.names.len() >= if copies.is_crowded() && are_apart { NEIGHBOURS_APART } else { NEIGHBOURS };
                 if page.is_listed {
-                    self.due = Some(Run { listing, more, is_upwards });
+                    self.due = Some(Run { listing, more, is_upwards, is_for_lookups: true });
                 }
             }
             None => {
@@ -231,38 +275,47 @@ impl Ahead {
             return None;
         }
         let run = self.due.take();
-        let listing = run.as_ref().map(|run| run.listing.clone()).or_else(|| self.next_directory(copies))?;
-        let place = (listing.ino, listing.after);
-        let query = Some(listing.into()).filter(|query| copies.want(query, false, now))?;
-        self.under_way.push(place);
+        if !copies.have_room_for_guess() {
+            return None;
+        }
+        let listing = run.as_ref().map(|run| run.listing.clone()).or_else(|| self.next_directory(copies, now))?;
+        copies.lease.will_be_used(now);
+        self.under_way.push((listing.ino, listing.after));
         self.running = run.or(self.running.take());
-        Some(query)
+        Some(listing.into())
     }
 
     /// Whether a program asks for a page that is being listed. In a long directory, the mount then stays ahead of it.
-    pub(super) fn waits_for_page(&mut self, query: &Query) -> bool {
+    pub(super) fn waits_for_page(&mut self, query: &Query, copies: &Copies) -> bool {
         let Query::ReadDir(list) = query else { return false };
-        let (place, more) = ((list.ino, list.after), self.pages_ahead());
+        let (place, more) = ((list.ino, list.after), self.pages_ahead(copies));
         if let Some(run) = self.running.as_mut().filter(|run| (run.listing.ino, run.listing.after) == place) {
             run.more = more;
         }
         self.under_way.contains(&place)
     }
 
-    fn pages_ahead(&self) -> usize {
-        self.streak.min(self.room / PAGE_BYTES).max(PAGES_AHEAD)
+    fn pages_ahead(&self, copies: &Copies) -> usize {
+        self.streak.min(copies.room_ahead() / LISTING_MAX).max(PAGES_AHEAD)
     }
 
-    fn next_directory(&mut self, copies: &Copies) -> Option<ReadDir> {
-        if self.credit == 0 {
-            return None;
+    fn next_directory(&mut self, copies: &mut Copies, now: u64) -> Option<ReadDir> {
+        while self.credit > 0 {
+            let at = self.shown.iter().rposition(|shown| !shown.is_guessed)?;
+            let shown = &mut self.shown[at];
+            let page = ReadDir { ino: shown.dir, after: Cookie(0), max: shown.entries as u32, attrs: true };
+            shown.is_guessed = !self.under_way.contains(&(page.ino, page.after)) && !copies.have_beginning(&page);
+            // A crowded cache would lose a guess that lies far beyond the directories that it has.
+            if shown.is_guessed || copies.is_crowded() {
+                self.credit = self.credit.saturating_sub(shown.entries / ENTRIES_AHEAD);
+            }
+            if shown.is_guessed {
+                // The answer brings no copy of a directory that was given back meanwhile.
+                shown.objects().iter().for_each(|object| _ = copies.cache.use_copy(object, now));
+                return Some(page);
+            }
+            self.shown.remove(at);
         }
-        let first_page =
-            |shown: Shown| ReadDir { ino: shown.dir, after: Cookie(0), max: shown.entries as u32, attrs: true };
-        let is_missing =
-            |page: &ReadDir| !self.under_way.contains(&(page.ino, page.after)) && !copies.have_beginning(page);
-        let missing = std::iter::from_fn(|| self.shown.pop()).map(first_page).find(is_missing)?;
-        self.credit = self.credit.saturating_sub(missing.max as usize / ENTRIES_AHEAD);
-        Some(missing)
+        None
     }
 }

@@ -123,7 +123,6 @@ impl MountMachine {
 
     pub fn set_caching(&mut self, caching: Caching) {
         self.copies.caching = caching;
-        self.ahead.room = caching.bytes / 4;
         self.delegations.records.room = caching.bytes / 2;
     }
 

@@ -61,7 +61,7 @@ impl MountMachine {
             Query::ReadLayout(read) => {
                 self.read_ahead.awaits(read) && self.delegations.known_inode(read.ino, &self.copies).is_some()
             }
-            query => self.ahead.waits_for_page(query),
+            query => self.ahead.waits_for_page(query, &self.copies),
         }
     }
 
@@ -79,7 +79,7 @@ impl MountMachine {
         let keep = self.copies.want(&query, for_pages, self.now);
         self.renew_lease();
         self.copies.count_asked();
-        self.ahead.missed(&query, self.now);
+        self.ahead.missed(&query, &self.copies, self.now);
         self.ask_node(id, cred, if keep { self.copies.whole_page(query) } else { query }, keep);
         self.ask_ahead();
     }

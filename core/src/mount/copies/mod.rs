@@ -47,7 +47,7 @@ const GIVE_BACK_MAX: usize = 4_096;
 /// The most ordinary copies that only save questions. The others are kept for those that protect pages.
 const SAVING_MAX: usize = COPIES_OF_MOUNT_MAX / 4 * 3;
 /// The memory that the copies of a listed file take, roughly.
-pub(super) const FILE_BYTES: usize = 512;
+const FILE_BYTES: usize = 512;
 /// The kernel may keep an answer for this much longer than it was told, because it counts in ticks and rounds up.
 const KERNEL_ROUNDS_US: u64 = 20_000;
 
@@ -75,6 +75,15 @@ impl Copies {
     /// Whether there is room for copies that only save questions.
     fn has_room_to_save(&self) -> bool {
         self.cache.bytes() < self.caching.bytes && self.cache.count_ordinary() < SAVING_MAX
+    }
+
+    pub(super) fn have_room_for_guess(&self) -> bool {
+        self.caching.guesses && self.has_room_to_save()
+    }
+
+    /// Returns the most files that may be listed ahead of a program.
+    pub(super) fn room_ahead(&self) -> usize {
+        self.caching.bytes / 4 / FILE_BYTES
     }
 
     /// Returns the number of listed files that still fit.
