@@ -117,11 +117,14 @@ impl Cache {
         dir.into_iter().flat_map(Held::pages).filter_map(move |page| page.rest(from))
     }
 
-    /// Returns the copies that the kernel knows nothing of. The whole of a listed file stands for all three.
-    pub(super) fn unknown_to_kernel(&self, now: u64) -> impl Iterator<Item = (Object, &Times)> {
-        let held = self.held.iter().filter(move |(_, held)| held.times.are_over(now));
-        let files = self.listed.unknown_to_kernel(now).map(|(ino, times)| (Object::Whole(ino), times));
-        held.map(|(object, held)| (object.clone(), &held.times)).chain(files)
+    /// Returns the ordinary copies that the kernel knows nothing of.
+    pub(super) fn idle_copies(&self, now: u64) -> impl Iterator<Item = (&Object, &Held)> {
+        self.held.iter().filter(move |(_, held)| held.times.are_over(now))
+    }
+
+    /// Returns the listed files that the kernel knows nothing of. The whole of a file stands for its three copies.
+    pub(super) fn idle_files(&self, now: u64) -> impl Iterator<Item = (Object, &Times)> {
+        self.listed.idle(now).map(|(ino, times)| (Object::Whole(ino), times))
     }
 
     /// Returns the last use of an ordinary copy, or of any copy of a listed file.

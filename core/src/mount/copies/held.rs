@@ -7,8 +7,6 @@ use crate::types::{Ino, Object};
 
 /// The most values that are kept of one object.
 const VALUES_MAX: usize = 128;
-/// The uses of a copy within this time after it came count as one visit of a walk.
-const VISIT_US: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(crate) struct Held {
@@ -23,6 +21,8 @@ pub(crate) struct Held {
     /// The kernel has no pages that are older than this copy.
     pub(crate) fresh: bool,
     pub(crate) origin: Origin,
+    /// Whether the copy was singled out of a listed file.
+    pub(super) was_listed: bool,
 }
 
 /// The source of a copy, which tells whether the node has it on its list.
@@ -42,8 +42,8 @@ pub(crate) enum Origin {
 pub(crate) struct Times {
     pub(crate) since: u64,
     pub(super) used: u64,
-    /// The last use of an earlier copy that was [evicted](super::eviction); 0 if there was none.
-    pub(super) used_before: u64,
+    /// The time between the last use of an [evicted](super::eviction) copy and this one; 0 if there was none.
+    pub(super) unused_for: u64,
     /// The time until which the kernel may know something of the object.
     pub(crate) until: u64,
     /// The time until which the kernel may know something that it cannot be told to forget.
@@ -55,10 +55,9 @@ impl Times {
         Times { since: now, used: now, ..Times::default() }
     }
 
-    /// Returns the use by which the copy ranks in a full cache. The oldest goes first.
-    pub(super) fn rank(&self) -> u64 {
-        let has_passed = self.used_before > 0 && self.until > 0 && self.used < self.since + VISIT_US;
-        if has_passed { self.used_before } else { self.used }
+    /// Whether the last use was an answer that the kernel could keep, and no mere guess.
+    pub(super) fn was_shown(&self) -> bool {
+        self.until > self.used
     }
 
     /// Whether the kernel knows nothing of the object any more.
@@ -68,7 +67,11 @@ impl Times {
 }
 
 impl Held {
-    pub(super) fn with(times: Times) -> Held {
+    pub(super) fn of_listed(times: Times) -> Held {
+        Held { was_listed: true, ..Held::with(times) }
+    }
+
+    fn with(times: Times) -> Held {
         Held { times, ..Held::default() }
     }
 

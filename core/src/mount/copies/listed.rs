@@ -127,7 +127,7 @@ impl Listed {
         let ino = self.file_of(object)?;
         let (file, entry) = self.take(ino)?;
         let [name, rights, whole] = file.objects(ino);
-        let [mut of_name, mut of_rights, mut of_whole] = [file.name, file.name, file.whole].map(Held::with);
+        let [mut of_name, mut of_rights, mut of_whole] = [file.name, file.name, file.whole].map(Held::of_listed);
         of_name.keep(Record::Value(Key::Entry(file.place.0, file.place.1), Some(Value::Entry(entry))), usize::MAX);
         if file.name.until > 0 {
             of_rights.names.note(&name, file.name.until, 0);
@@ -149,7 +149,7 @@ impl Listed {
     }
 
     /// Returns the files that the kernel knows nothing of, each with the times of its last use.
-    pub(super) fn unknown_to_kernel(&self, now: u64) -> impl Iterator<Item = (Ino, &Times)> {
+    pub(super) fn idle(&self, now: u64) -> impl Iterator<Item = (Ino, &Times)> {
         let unknown = self.files.iter().filter(move |(_, file)| file.name.are_over(now) && file.whole.are_over(now));
         unknown.map(|(ino, file)| (*ino, file.latest()))
     }

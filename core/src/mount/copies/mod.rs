@@ -91,6 +91,11 @@ impl Copies {
         self.caching.bytes.saturating_sub(self.cache.bytes()) / FILE_BYTES
     }
 
+    /// Whether a walk is being repeated through more files than fit.
+    pub(super) fn are_in_cycle(&self) -> bool {
+        self.eviction.has_cycle() && self.is_crowded()
+    }
+
     /// Whether some copies should go back, so that the next answers can bring new ones.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.is_fuller_than(7)
@@ -251,7 +256,7 @@ impl Copies {
         let room = self.room_of_listing();
         let is_wanted = |object: &Object| !is_refused(object) && !self.messages.are_giving_back(object);
         for fact in facts {
-            let times = Times { used_before: self.eviction.last_use(&fact), ..Times::new(now) };
+            let times = Times { unused_for: self.eviction.comes(&fact, &self.cache, now), ..Times::new(now) };
             self.cache.take(fact, is_wanted, room, times);
         }
         true

@@ -163,6 +163,19 @@ impl Reader {
         self.kept / 1_000
     }
 
+    /// Walks as `du` does, or as `ls -R` does: with a lookup of each directory, and some time for its files.
+    fn descend(&mut self, dir: Ino, by_name: bool) {
+        let listing = self.ask(ReadDir { ino: dir, after: Cookie(0), max: 192, attrs: true });
+        let Answer::Listing { mut entries, end: true } = listing else { panic!("{listing:?}") };
+        self.script.wait(15_000);
+        entries.retain(|entry| entry.kind == Kind::Directory);
+        entries.sort_by_key(|entry| by_name.then(|| entry.name.clone()));
+        for entry in entries {
+            self.ask(Lookup { dir, name: LookupName::Name(entry.name) });
+            self.descend(entry.ino, by_name);
+        }
+    }
+
     fn walk(&mut self, dir: Ino) -> usize {
         1 + self.list(dir).into_iter().map(|below| self.walk(below)).sum::<usize>()
     }
@@ -297,6 +310,73 @@ fn later_walks_through_a_tree_larger_than_the_cache_find_a_part_of_it_here() {
     let listed = [(); 4].map(|()| reader.visit(0..300, 15_000));
     let asked = reader.script.mount.stats().asked;
     assert!(listed[1..].iter().all(|listed| *listed < 28_000) && asked < 100, "{listed:?}, {asked} questions");
+}
+
+/// The kernel holds on to a fifth of this tree. So the gap in the cache moves, and a walk meets it once or twice.
+#[test]
+fn fast_walks_fetch_less_than_twice_the_files_that_do_not_fit() {
+    let mut reader = Reader::with_tree(250, 16 << 20);
+    let listed = [(); 5].map(|()| reader.visit(0..250, 5_000));
+    let missing = 250 * 150 - reader.script.mount.stats().copies as usize / 3;
+    assert!(listed[1..].iter().sum::<usize>() / 4 < 2 * missing, "{listed:?}, {missing} missing");
+}
+
+#[test]
+fn a_deep_tree_larger_than_the_cache_is_listed_once_in_either_order() {
+    for by_name in [false, true] {
+        let mut world = World::new();
+        let mut make = |dir, count| {
+            Vec::from_iter((0..count).map(|number| world.dir_of(&Cred::ROOT, dir, &format!("{number:02}"), 0o755)))
+        };
+        let leaves = Vec::from_iter(make(Ino::ROOT, 10).into_iter().flat_map(|dir| make(dir, 40)));
+        leaves.into_iter().for_each(|dir| world.fill(dir, 150));
+        let mut reader = Reader { store: world.store, ..Reader::new(&[]) };
+        reader.script.mount.set_caching(Caching { bytes: 10 << 20, guesses: true });
+        reader.descend(Ino::ROOT, by_name);
+        assert!((60_410..62_000).contains(&reader.listed), "{} entries, by name: {by_name}", reader.listed);
+    }
+}
+
+#[test]
+fn a_crowded_cache_gets_few_guesses_for_a_program_that_jumps_about() {
+    let mut reader = Reader::with_tree(600, 16 << 20);
+    reader.read_root(600);
+    let mut questions_for = |number| {
+        let (dir, before) = (reader.look_up(number), reader.questions);
+        reader.list(dir);
+        reader.questions - before
+    };
+    assert_eq!((435..600).rev().map(&mut questions_for).max(), Some(1 + 32));
+    assert_eq!(questions_for(300), 1 + 4);
+}
+
+#[test]
+fn a_long_listing_is_not_asked_for_ahead_where_the_cache_has_it() {
+    let mut reader = Reader::with_files(8_000);
+    reader.read_root(8_000);
+    let files = [7_990, 6_950].map(|number| reader.look_up(number));
+    reader.recall(files);
+    reader.script.wait(200_000);
+    let before = reader.listed;
+    reader.read_root(8_000);
+    (0..5).for_each(|_| reader.round_trip());
+    assert!((1..3_000).contains(&(reader.listed - before)), "{} entries", reader.listed - before);
+}
+
+#[test]
+fn a_directory_in_daily_use_is_evicted_by_repeated_walks_once_at_most() {
+    let (mut reader, mut fetched) = (Reader::with_tree(300, 16 << 20), 0);
+    for first in (0..30).rev().cycle().take(4 * 30).map(|part| part * 10) {
+        for number in (first..first + 10).rev() {
+            let dir = reader.look_up(number);
+            reader.list(dir);
+            reader.script.wait(60_000);
+        }
+        let (dir, before) = (reader.look_up(299), reader.script.mount.stats().asked);
+        reader.list(dir);
+        fetched += reader.script.mount.stats().asked - before;
+    }
+    assert!(fetched <= 1, "{fetched} times");
 }
 
 #[test]
