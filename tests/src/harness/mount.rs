@@ -157,6 +157,11 @@ impl Mount {
         self.count_of("baton_mount_messages_received_total", kind)
     }
 
+    /// Returns the sum of a metric, whose name is given without `baton_mount_`.
+    pub fn metric(&self, name: &str) -> u64 {
+        sum_without(&self.metrics(), &format!("baton_mount_{name}"), &[])
+    }
+
     fn count_of(&self, metric: &str, kind: &str) -> u64 {
         let page = self.metrics();
         sum_without(&page, metric, &[]) - sum_without(&page, metric, &[kind])

@@ -5,7 +5,6 @@ use super::ahead::{held_file, is_delegated, mount};
 use baton_tests::harness::load::Stops;
 use baton_tests::harness::{
     Cluster, Delay, Mount, Narrow, Place, Up, eventually, eventually_ok, folder, number_from_env, sh, sized,
-    sum_without,
 };
 use rustix::fs::OFlags;
 use std::fs::File;
@@ -13,8 +12,14 @@ use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
-fn metric(mount: &Mount, name: &str) -> u64 {
-    sum_without(&mount.metrics(), &format!("baton_mount_{name}"), &[])
+/// Runs a shell line until it makes fewer than `most` calls. It has to print the same each time.
+fn await_few_calls(mount: &Mount, line: &str, prints: &str, most: u64) {
+    eventually_ok(TRIES_FOR, || {
+        let before = mount.metric("call_seconds_count");
+        assert_eq!(sh(mount.dir(), line), prints);
+        let calls = mount.metric("call_seconds_count") - before;
+        (1..most).contains(&calls).then_some(()).ok_or(format!("{calls} calls are too many"))
+    });
 }
 
 #[test]
@@ -25,12 +30,7 @@ fn the_kernel_keeps_the_entries_of_a_listing_until_they_change() {
     let mount = Mount::start_with(cluster.address(cluster.leader()), &["--metrics", "127.0.0.1:0"]);
     let other = cluster.mount();
     let (here, there) = (mount.dir().join("listed"), other.dir().join("listed"));
-    eventually_ok(TRIES_FOR, || {
-        let before = metric(&mount, "call_seconds_count");
-        assert_eq!(sh(&here, "ls -l | grep -c ^-"), "1000\n");
-        let calls = metric(&mount, "call_seconds_count") - before;
-        (1..200).contains(&calls).then_some(()).ok_or(format!("ls -l makes few calls, and not {calls}"))
-    });
+    await_few_calls(&mount, "ls -l listed | grep -c ^-", "1000\n", 200);
     let first = || std::fs::read_dir(&here).unwrap().next().unwrap().unwrap().file_name();
     let name = first();
     std::fs::write(there.join(&name), "new").unwrap();
@@ -42,6 +42,10 @@ fn the_kernel_keeps_the_entries_of_a_listing_until_they_change() {
 
 #[test]
 fn the_kernel_keeps_listed_directories_until_they_change() {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    if release.split('.').map_while(|number| number.parse::<u32>().ok()).lt([6, 2]) {
+        return eprintln!("SKIPPED: Linux before 6.2 keeps no listed directories");
+    }
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "listed");
     place.sh("seq 300 | xargs mkdir; baton put . $T");
@@ -53,12 +57,7 @@ fn the_kernel_keeps_listed_directories_until_they_change() {
         ("chmod 711 2", "test $(stat -c %a 2) = 711"),
         ("mv 1 2", "test ! -e 1; ls -l 2; test -d 2/1/new"),
     ] {
-        eventually_ok(TRIES_FOR, || {
-            let before = metric(&mount, "call_seconds_count");
-            assert_eq!(sh(&here, "stat -c %F * | grep -c directory"), "300\n");
-            let calls = metric(&mount, "call_seconds_count") - before;
-            (1..100).contains(&calls).then_some(()).ok_or(format!("{calls} calls are too many"))
-        });
+        await_few_calls(&mount, "stat -c %F listed/* | grep -c directory", "300\n", 100);
         sh(&there, change);
         sh(&here, check);
     }
@@ -74,7 +73,7 @@ fn find_asks_the_mount_about_few_files_and_sees_their_changes() {
     let mount = eventually_ok(TRIES_FOR, || {
         let mount = Mount::start_with(cluster.address(cluster.leader()), &["--metrics", "127.0.0.1:0"]);
         assert_eq!(find(&mount), "");
-        let calls = metric(&mount, "call_seconds_count");
+        let calls = mount.metric("call_seconds_count");
         if (1..300).contains(&calls) { Ok(mount) } else { Err(format!("{calls} calls are too many")) }
     });
     let other = cluster.mount();
@@ -96,7 +95,7 @@ fn lookups_at_a_follower_bring_their_neighbours() {
         sh(cluster.mount_by(&[cluster.leader()]).dir(), &format!("ls -l {dir}"));
         let mount = Mount::start_with(cluster.address(cluster.follower()), &["-o", "stay", "--metrics", "127.0.0.1:0"]);
         assert_eq!(sh(&mount.path(&dir), "seq 2000 | xargs stat -c %s | uniq"), "0\n");
-        let asked = metric(&mount, "asked_total");
+        let asked = mount.metric("asked_total");
         (1..500).contains(&asked).then_some(()).ok_or(format!("{asked} questions are too many"))
     });
 }
@@ -123,7 +122,7 @@ fn a_change_of_one_listed_file_costs_each_mount_one_recall() {
     place.sh("seq 100 | xargs touch; baton put . $T");
     let start = |_| Mount::start_with(&cluster.addresses(), &["--metrics", "127.0.0.1:0"]);
     let readers: Vec<Mount> = (0..number_from_env("BATON_READERS", 4)).map(start).collect();
-    let recalls = || readers.iter().map(|mount| metric(mount, "recalled_total"));
+    let recalls = || readers.iter().map(|mount| mount.metric("recalled_total"));
     let all_see = |changed: usize| {
         for mount in &readers {
             assert_eq!(sh(mount.dir(), "find shared -type f -size +0").lines().count(), changed);
@@ -153,12 +152,31 @@ fn a_directory_larger_than_the_cache_comes_in_bulk() {
     let mount = eventually_ok(TRIES_FOR, || {
         let mount = Mount::start_with(&format!("{far}:/many"), &["-o", "cache=16M,stay", "--metrics", "127.0.0.1:0"]);
         assert_eq!(sh(mount.dir(), "find . -type f -size 0 | wc -l"), "36000\n");
-        let (asked, copies) = (metric(&mount, "asked_total"), metric(&mount, "copies"));
+        let (asked, copies) = (mount.metric("asked_total"), mount.metric("copies"));
         assert!(asked > 0 && copies < 3 * 36_000, "{asked} questions brought {copies} copies");
         if asked < 2_000 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
     });
     place.sh("for name in 1 4000 8000; do baton append $T/$name text; done");
     assert_eq!(sh(mount.dir(), "find . -type f -size +0 | sort"), "./1\n./4000\n./8000\n");
+}
+
+/// The cache holds about 29,000 of the 36,000 files. `sleep` stands for a program that works on each directory.
+#[test]
+fn repeated_walks_beyond_the_cache_fetch_a_part_of_the_tree_and_see_all_changes() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "walked");
+    place.sh("for dir in $(seq 72); do mkdir $dir; (cd $dir; seq 500 | xargs touch); done; baton put . $T");
+    let mount = Mount::start_with(cluster.address(cluster.leader()), &["-o", "cache=24M", "--metrics", "127.0.0.1:0"]);
+    let walk = || sh(&mount.path("walked"), "find . -type d -exec sleep 0.02 ';' -o -size +0 -print | wc -l");
+    eventually_ok(TRIES_FOR, || {
+        let before = mount.metric("listed_total");
+        assert_eq!(walk(), "0\n");
+        let listed = mount.metric("listed_total") - before;
+        (1..18_000).contains(&listed).then_some(()).ok_or(format!("{listed} entries were fetched"))
+    });
+    assert!(mount.metric("evicted_total") > 0);
+    sh(&cluster.mount().path("walked"), "for dir in *; do echo new > $dir/7; done");
+    assert_eq!(walk(), "72\n");
 }
 
 /// A walk waits for the guesses that are under way, which a lost node never answers.
@@ -169,7 +187,7 @@ fn walks_beyond_the_cache_see_every_file_while_leaders_are_killed() {
     place.sh("for dir in $(seq 60); do mkdir $dir; (cd $dir; seq 600 | xargs touch); done; baton put . $T");
     let mount = Mount::start_with(&cluster.addresses(), &["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
     let (tree, stop) = (mount.path("walked"), AtomicBool::new(false));
-    let calls = || metric(&mount, "call_seconds_count");
+    let calls = || mount.metric("call_seconds_count");
     std::thread::scope(|scope| {
         scope.spawn(|| {
             while !stop.load(Ordering::SeqCst) {
@@ -211,7 +229,7 @@ fn a_walk_far_from_the_nodes_waits_for_few_of_its_directories() {
         let mount = Mount::start_with(&far, &["-o", "stay", "--metrics", "127.0.0.1:0"]);
         let began = Instant::now();
         assert_eq!(sh(mount.dir(), "ls -lR tree | grep -c ^-"), "200\n");
-        let (took, asked) = (began.elapsed(), metric(&mount, "asked_total"));
+        let (took, asked) = (began.elapsed(), mount.metric("asked_total"));
         println!("ls -lR took {took:?}, and waited for {asked} answers");
         (1..15).contains(&asked).then_some(()).ok_or(format!("{asked} questions are too many"))
     });
@@ -228,7 +246,7 @@ fn readers_far_from_the_nodes_ask_for_few_of_their_bytes_and_see_changes() {
         let mount = Mount::start_with(&far, &["-o", "stay", "--metrics", "127.0.0.1:0"]);
         let began = Instant::now();
         assert_eq!(sh(mount.dir(), "cat read/* | cksum"), sum);
-        let asked = metric(&mount, "asked_total");
+        let asked = mount.metric("asked_total");
         println!("cat took {:?}, and asked {asked} questions", began.elapsed());
         if asked < 40 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
     });
@@ -257,7 +275,7 @@ fn random_reads_in_a_small_table_ask_few_questions_and_see_changes() {
         // The kernel keeps no pages of a file that is open for writing.
         let file = File::options().read(true).write(true).open(mount.path("db/table")).unwrap();
         read_all(&file);
-        let asked = metric(&mount, "asked_total");
+        let asked = mount.metric("asked_total");
         if asked < 200 { Ok((file, mount)) } else { Err(format!("{asked} questions are too many")) }
     });
     File::options().write(true).open(&table).unwrap().write_all_at(b"changed", 2 << 20).unwrap();
@@ -272,9 +290,9 @@ fn a_holder_asks_for_few_of_its_own_files_and_reads_its_later_changes() {
     let dir = mount.folder("own");
     eventually_ok(TRIES_FOR, || {
         sh(&dir, "rm -f x*; seq 300 | split -l 1; sync .");
-        let before = metric(&mount, "asked_total");
+        let before = mount.metric("asked_total");
         assert_eq!(sh(&dir, "cat x* | cksum"), sh(&dir, "seq 300 | cksum"));
-        let asked = metric(&mount, "asked_total") - before;
+        let asked = mount.metric("asked_total") - before;
         if asked < 50 { Ok(()) } else { Err(format!("{asked} questions are too many")) }
     });
     assert_eq!(sh(&dir, "printf y | dd of=xab conv=notrunc status=none; cat xaa xab xac"), "1\ny\n3\n");
@@ -291,7 +309,7 @@ fn writers_to_one_file_do_not_wait_for_each_other() {
         let at_once = std::thread::scope(|scope| {
             let writers =
                 Vec::from_iter((0..8).map(|me| scope.spawn(move || file.write_all_at(&[me], me.into()).unwrap())));
-            let looks = std::iter::repeat_with(|| metric(&mount, "calls_waiting"));
+            let looks = std::iter::repeat_with(|| mount.metric("calls_waiting"));
             looks.take_while(|_| writers.iter().any(|writer| !writer.is_finished())).max()
         });
         (at_once > Some(4)).then_some(()).ok_or(format!("most writes are under way at once, and not {at_once:?}"))
