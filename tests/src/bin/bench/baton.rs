@@ -57,8 +57,8 @@ impl Baton {
         self.mounts.each_ref().map(Mount::dir)
     }
 
-    /// Returns the number of questions that the second mount has sent so far.
-    pub(crate) fn questions(&self) -> u64 {
-        self.mounts[1].sent("ask")
+    /// Returns how many questions the second mount has sent so far, and how many directory entries it has received.
+    pub(crate) fn traffic(&self) -> [u64; 2] {
+        [self.mounts[1].sent("ask"), self.mounts[1].metric("listed_total")]
     }
 }

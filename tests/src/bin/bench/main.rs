@@ -49,6 +49,9 @@ struct Arguments {
     /// Time ls, grep, find, git status and dd on files that the other mount has made: N, 30 N and 5 N of them.
     #[arg(long, conflicts_with_all = ["json", "verbose", "programs"])]
     reading: bool,
+    /// Time repeated walks through 20 N files. Compare caches of several sizes with `--with-baton=cache=SIZE`.
+    #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "postgresql"])]
+    walking: bool,
     /// Time PostgreSQL: a new database, and N commits of one client. As root, the server runs as another user.
     #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "with_memfs"])]
     postgresql: bool,
@@ -148,6 +151,7 @@ fn run(arguments: Arguments) -> io::Result<bool> {
     let scripts = [
         (arguments.programs, programs::WRITING),
         (arguments.reading, programs::READING),
+        (arguments.walking, programs::WALKING),
         (arguments.postgresql, programs::POSTGRESQL),
     ];
     if let Some((_, script)) = scripts.into_iter().find(|(is_chosen, _)| *is_chosen) {

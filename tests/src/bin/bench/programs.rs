@@ -48,6 +48,20 @@ pub(crate) const READING: Script = &[
     ("dd, reading", "dd if=$OTHER/large bs=1M status=none"),
 ];
 
+/// The other mount walks through 20 N files again and again: in directories of 500, and then in a single one.
+pub(crate) const WALKING: Script = &[
+    ("make a tree", "for d in $(seq 0 25 $((N - 1))); do mkdir -p tree/$d; seq -f tree/$d/%g 500 | xargs touch; done"),
+    ("du", "du $OTHER/tree"),
+    ("du, second time", "du $OTHER/tree"),
+    ("du, third time", "du $OTHER/tree"),
+    ("ls -lR", "ls -lR $OTHER/tree"),
+    ("ls -lR, second time", "ls -lR $OTHER/tree"),
+    ("make one directory", "mkdir many; cd many; for i in $(seq $((20 * N))); do : > $i; done"),
+    ("find -size", "find $OTHER/many -size +1"),
+    ("find, second time", "find $OTHER/many -size +1"),
+    ("find, third time", "find $OTHER/many -size +1"),
+];
+
 /// One client commits to PostgreSQL. The time of a `serving` line includes the server's start and end.
 pub(crate) const POSTGRESQL: Script = &[
     ("initdb", "mkdir db; chown $PGUID db; as_server initdb -D db -A trust -U bench --no-locale"),
@@ -90,16 +104,18 @@ struct Cost {
     synced: f64,
     busy: f64,
     questions: Option<f64>,
+    entries: Option<f64>,
 }
 
 type Measure = fn(&Cost) -> Option<f64>;
 
 /// The parts of the table: a title, the number of decimals, and the measure.
-const PARTS: [(&str, usize, Measure); 4] = [
+const PARTS: [(&str, usize, Measure); 5] = [
     ("seconds", 2, |cost| Some(cost.ended)),
     ("seconds until synced", 2, |cost| Some(cost.synced)),
     ("processor seconds", 2, |cost| Some(cost.busy)),
     ("other mount's questions", 0, |cost| cost.questions),
+    ("other mount's entries", 0, |cost| cost.entries),
 ];
 
 impl Programs {
@@ -153,13 +169,14 @@ impl Programs {
     /// Runs all programs on one file system, which so bears its own background work.
     pub(crate) fn measure(&mut self, set: usize, place: &Place, baton: Option<&Baton>) -> io::Result<()> {
         for (program, (_, line)) in self.script.iter().enumerate() {
-            let (asked_before, busy_before, began) = (baton.map(Baton::questions), busy_seconds()?, Instant::now());
+            let (traffic_before, busy_before, began) = (baton.map(Baton::traffic), busy_seconds()?, Instant::now());
             self.run(line, &place.dir, place.either())?;
             let ended = began.elapsed().as_secs_f64();
             File::create(place.dir.join("mark"))?.sync_all()?;
             let (synced, busy) = (began.elapsed().as_secs_f64(), busy_seconds()? - busy_before);
-            let questions = baton.zip(asked_before).map(|(baton, before)| (baton.questions() - before) as f64);
-            self.costs[set][program].push(Cost { ended, synced, busy, questions });
+            let traffic = baton.map(Baton::traffic).zip(traffic_before);
+            let [questions, entries] = [0, 1].map(|at| traffic.map(|(after, before)| (after[at] - before[at]) as f64));
+            self.costs[set][program].push(Cost { ended, synced, busy, questions, entries });
         }
         self.run("rm -f tmp.*", self.input.path(), self.input.path())
     }

@@ -73,6 +73,11 @@ fn a_cluster_is_started_and_its_questions_are_counted() {
 }
 
 #[test]
+fn the_entries_that_walks_fetch_are_counted() {
+    assert!(figure(&bench(&["--walking", "--with-baton"]), "other mount's entries", "du") >= 500.0);
+}
+
+#[test]
 fn distant_mounts_wait_for_a_round_trip() {
     if is_root() {
         let output = bench(&["--reading", "--with-baton", "--round-trip", "50"]);
