@@ -353,14 +353,13 @@ fn a_crowded_cache_gets_few_guesses_for_a_program_that_jumps_about() {
 #[test]
 fn a_long_listing_is_not_asked_for_ahead_where_the_cache_has_it() {
     let mut reader = Reader::with_files(8_000);
-    reader.read_root(8_000);
-    let files = [7_990, 6_950].map(|number| reader.look_up(number));
-    reader.recall(files);
-    reader.script.wait(200_000);
+    for after in [100, 5_000] {
+        reader.ask(ReadDir { ino: Ino::ROOT, after: Cookie(after), max: 192, attrs: true });
+    }
     let before = reader.listed;
-    reader.read_root(8_000);
+    reader.read_root(2_000);
     (0..5).for_each(|_| reader.round_trip());
-    assert!((1..3_000).contains(&(reader.listed - before)), "{} entries", reader.listed - before);
+    assert_eq!(reader.listed - before, 3 * 1_024, "the pages down to the cached one");
 }
 
 #[test]
