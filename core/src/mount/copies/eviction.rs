@@ -118,7 +118,8 @@ impl Eviction {
     pub(super) fn comes(&mut self, fact: &Fact, cache: &Cache, now: u64) -> u64 {
         let (dir, Record::File(entry, _)) = (fact.object.ino(), &fact.record) else { return 0 };
         let period = self.evicted.get(&page_of(dir, entry)).map(|used| now - used);
-        if period != self.cycle.map(|cycle| cycle.period) && cache.inode(entry.ino).is_none() {
+        let is_noted = self.cycle.map(|cycle| (cycle.period, cycle.seen)) == period.zip(Some(now));
+        if !is_noted && cache.inode(entry.ino).is_none() {
             let batch = cache.inode(dir).map_or(0, |dir| dir.size.min(BATCH_MAX));
             self.cycle =
                 period.map(|period| Cycle { period, visit: (batch * FETCHED_FILE_US).min(period / 2), seen: now });
@@ -184,7 +185,10 @@ impl Eviction {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::meta::testing::World;
+    use crate::meta::{Key, Value};
     use crate::mount::copies::Held;
+    use crate::types::{Cookie, Name};
     use std::cell::Cell;
 
     fn whole(ino: usize) -> Object {
@@ -226,6 +230,20 @@ mod tests {
         assert_eq!(eviction.victims, Vec::from_iter((0..7).map(whole)));
         eviction.sweep(&mut cache, false, |_| false, 351);
         assert!(!eviction.has_cycle());
+    }
+
+    #[test]
+    fn the_cycle_of_an_exactly_regular_walk_lasts() {
+        let (mut cache, mut eviction) = (Cache::default(), Eviction::default());
+        let Some(Value::Inode(inode)) = World::new().store.0.remove(&Key::Inode(Ino::ROOT)) else { panic!() };
+        let entry = Entry { ino: Ino(2), kind: inode.kind, cookie: Cookie::FIRST };
+        let fact = Fact { object: Object::Entry(Ino::ROOT, Name::first()), record: Record::File(entry, inode) };
+        for used in [0, 100, 200] {
+            eviction.evicted.insert(page_of(Ino::ROOT, &entry), used);
+            assert_eq!(eviction.comes(&fact, &cache, used + 100), 100);
+            eviction.sweep(&mut cache, false, |_| false, used + 100);
+            assert!(eviction.has_cycle(), "after {used}");
+        }
     }
 
     #[test]
