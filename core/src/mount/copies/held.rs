@@ -7,6 +7,8 @@ use crate::types::{Ino, Object};
 
 /// The most values that are kept of one object.
 const VALUES_MAX: usize = 128;
+/// The kernel may keep an answer for this much longer than it was told, because it counts in ticks and rounds up.
+pub(super) const KERNEL_ROUNDS_US: u64 = 20_000;
 
 #[derive(Default)]
 pub(crate) struct Held {
@@ -53,6 +55,17 @@ pub(crate) struct Times {
 impl Times {
     pub(super) fn new(now: u64) -> Times {
         Times { since: now, used: now, ..Times::default() }
+    }
+
+    /// Notes that a recall has to send the kernel a notice until then.
+    pub(super) fn notify_until(&mut self, until: u64) {
+        self.until = self.until.max(until + KERNEL_ROUNDS_US);
+    }
+
+    /// Notes attributes that the kernel gets with a name, and keeps `until` then if no notice reaches them.
+    pub(super) fn show_with_name(&mut self, until: u64, notified: u64) {
+        self.notify_until(notified);
+        self.sure_until = self.sure_until.max(until + KERNEL_ROUNDS_US);
     }
 
     /// Whether the last use was an answer that the kernel could keep, and no mere guess.

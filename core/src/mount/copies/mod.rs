@@ -37,7 +37,7 @@ use crate::session::{Reply, ToNode};
 use crate::types::{Cred, Ino, Object};
 use cache::Cache;
 use eviction::Eviction;
-use held::Times;
+use held::{KERNEL_ROUNDS_US, Times};
 use lease::Lease;
 use messages::Messages;
 use std::collections::BTreeMap;
@@ -48,8 +48,6 @@ const GIVE_BACK_MAX: usize = 4_096;
 const SAVING_MAX: usize = COPIES_OF_MOUNT_MAX / 4 * 3;
 /// The memory that the copies of a listed file take, roughly.
 const FILE_BYTES: usize = 512;
-/// The kernel may keep an answer for this much longer than it was told, because it counts in ticks and rounds up.
-const KERNEL_ROUNDS_US: u64 = 20_000;
 
 #[derive(Default)]
 pub(super) struct Copies {
@@ -198,7 +196,7 @@ impl Copies {
     pub(super) fn let_kernel_keep(&mut self, object: &Object, longest: u64, now: u64) -> u64 {
         let until = self.within_lease(now + longest);
         let Some(times) = self.cache.use_copy(object, now).filter(|_| until > now) else { return 0 };
-        times.until = times.until.max(until + KERNEL_ROUNDS_US);
+        times.notify_until(until);
         until
     }
 
@@ -208,8 +206,7 @@ impl Copies {
     pub(super) fn let_kernel_keep_found(&mut self, ino: Ino, (longest, late): (u64, u64), now: u64) -> u64 {
         let [until, notified] = [longest, longest + late].map(|time| self.within_lease(now + time));
         let Some(times) = self.cache.use_copy(&Object::Whole(ino), now).filter(|_| until > now) else { return 0 };
-        times.until = times.until.max(notified + KERNEL_ROUNDS_US);
-        times.sure_until = times.sure_until.max(until + KERNEL_ROUNDS_US);
+        times.show_with_name(until, notified);
         until
     }
 
@@ -224,9 +221,8 @@ impl Copies {
     ) -> Option<u64> {
         let [until, notified] = [longest, longest + late].map(|time| self.within_lease(now + time));
         let [name, whole] = self.cache.use_listed(name, ino, now).filter(|_| until > now)?;
-        name.until = name.until.max(notified + KERNEL_ROUNDS_US);
-        whole.until = whole.until.max(notified + KERNEL_ROUNDS_US);
-        whole.sure_until = whole.sure_until.max(until + KERNEL_ROUNDS_US);
+        name.notify_until(notified);
+        whole.show_with_name(until, notified);
         Some(until)
     }
 
