@@ -85,10 +85,20 @@ impl Run {
         Run { listing, more, is_upwards: false, is_for_lookups: false }
     }
 
+    /// Makes the page of a directory's newest names begin where a listing does, so that it answers that listing too.
+    fn aligned(mut self, copies: &Copies) -> Run {
+        let ReadDir { ino, after, max, .. } = &mut self.listing;
+        if let Some(unused) = copies.cache.inode(*ino).and_then(|dir| after.0.checked_sub(dir.next_cookie.0)) {
+            (*after, *max) = (Cookie(0), u64::from(*max).saturating_sub(unused) as u32);
+        }
+        self
+    }
+
     /// Returns the next page after this answer.
     fn next(self, entries: &[DirEntry], end: bool) -> Option<Run> {
         let (page, after) = (LISTING_MAX as u64, self.listing.after.0);
         let after = match self.is_upwards {
+            true if after == 0 => return None,
             true => (entries.first()?.cookie.0 + page / 2 > after).then_some(Cookie(after + page))?,
             false => entries.last().filter(|_| !end)?.cookie,
         };
@@ -113,10 +123,6 @@ impl Shown {
         let size = entry.attr.as_ref().map_or(0, |attr| attr.size as usize);
         let entries = (size + 1).next_multiple_of(ENTRIES_AHEAD).min(LISTING_MAX);
         Shown { parent, dir: entry.ino, cookie: entry.cookie, name: entry.name.clone(), is_guessed: false, entries }
-    }
-
-    fn objects(&self) -> [Object; 3] {
-        [Object::Entry(self.parent, self.name.clone()), Object::Rights(self.dir), Object::Whole(self.dir)]
     }
 }
 
@@ -274,7 +280,7 @@ impl Ahead {
         if self.under_way.len() >= UNDER_WAY_MAX {
             return None;
         }
-        let run = self.due.take();
+        let run = self.due.take().map(|run| run.aligned(copies));
         if !copies.have_room_for_guess() {
             return None;
         }
@@ -311,7 +317,9 @@ impl Ahead {
             }
             if shown.is_guessed {
                 // The answer brings no copy of a directory that was given back meanwhile.
-                shown.objects().iter().for_each(|object| _ = copies.cache.use_copy(object, now));
+                for object in Object::of_listed(shown.parent, &shown.name, shown.dir) {
+                    copies.cache.use_copy(&object, now);
+                }
                 return Some(page);
             }
             self.shown.remove(at);

@@ -29,6 +29,11 @@ impl Object {
             .map(|object| object(ino)..object(Ino(ino.0.saturating_add(1))))
     }
 
+    /// Returns the objects on which an entry of a listing rests: its name, and the rights and the whole of its file.
+    pub fn of_listed(dir: Ino, name: &Name, file: Ino) -> [Object; 3] {
+        [Object::Entry(dir, name.clone()), Object::Rights(file), Object::Whole(file)]
+    }
+
     /// Returns the inode number of the file or directory.
     pub fn ino(&self) -> Ino {
         match self {

@@ -2,7 +2,7 @@
 
 use super::copies::name;
 use super::*;
-use crate::meta::ops::{Lookup, LookupName, Mkdir, ReadDir};
+use crate::meta::ops::{GetAttr, Lookup, LookupName, Mkdir, ReadDir};
 use crate::meta::testing::World;
 use crate::meta::{Key, Memory, Recording, Step, Txn, Value};
 use crate::types::{Cookie, Object};
@@ -277,6 +277,20 @@ fn names_that_are_looked_up_in_a_row_come_by_the_page() {
     let mut reader = Reader::new(&[3_000]);
     (0..1_500).chain((1_500..3_000).rev()).for_each(|number| _ = reader.look_up(number));
     assert_eq!(reader.round_trips, 4 + 3, "four names show the pattern, and three pages follow");
+}
+
+/// `git status` looks at all files of its index before it lists their directories.
+#[test]
+fn the_pages_that_lookups_have_brought_answer_a_listing() {
+    for (files, is_upwards) in [(100, true), (100, false), (1_021, true), (1_022, true), (2_500, true), (2_500, false)]
+    {
+        let mut reader = Reader::with_files(files);
+        // The kernel checks the directory's mode first.
+        reader.ask(GetAttr { ino: Ino::ROOT });
+        (0..files).for_each(|number| _ = reader.look_up(if is_upwards { number } else { files - 1 - number }));
+        reader.read_root(files);
+        assert_eq!(reader.listed, files, "upwards: {is_upwards}");
+    }
 }
 
 #[test]
