@@ -51,7 +51,7 @@ impl File {
     }
 
     fn objects(&self, ino: Ino) -> [Object; 3] {
-        [Object::Entry(self.place.0, self.place.1.clone()), Object::Rights(ino), Object::Whole(ino)]
+        Object::of_listed(self.place.0, &self.place.1, ino)
     }
 }
 
@@ -83,6 +83,20 @@ impl Listed {
 
     pub(super) fn inode(&self, ino: Ino) -> Option<&Inode> {
         self.files.get(&ino).map(|file| &file.inode)
+    }
+
+    /// Returns a search for the files of a directory by their names. A listing usually goes down through the inode
+    /// numbers, so the search first tries the file below the last one.
+    pub(super) fn finder<'l>(&'l self, dir: Ino) -> impl FnMut(&Name) -> Option<(Ino, &'l Inode)> {
+        let mut below = btree_map::Range::<Ino, Box<File>>::default();
+        move |name| {
+            let neighbour = below.next_back().filter(|(_, file)| file.place.0 == dir && file.place.1 == *name);
+            let (ino, file) = neighbour.or_else(|| {
+                below = self.files.range(..=self.entry(dir, name)?.ino);
+                below.next_back()
+            })?;
+            Some((*ino, &file.inode))
+        }
     }
 
     pub(super) fn inodes(&self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &Inode)> {
