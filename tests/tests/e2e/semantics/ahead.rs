@@ -2,7 +2,7 @@
 
 use baton_tests::harness::{
     Cluster, Delay, Dice, Mount, Net, SmallDisk, catch, eventually, eventually_ok, folder, go_first, number_from_env,
-    ran_alone, random, sh, sized, sum_without, with_baton,
+    ran_alone, random, sh, sized, with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
@@ -69,7 +69,7 @@ fn a_tree_is_unpacked_far_from_the_nodes_and_the_other_mount_sees_all_of_it() {
     let began = Instant::now();
     sh(a.dir(), &format!("tar xf {}/t.tar", local.display()));
     println!("tar took {:?}", began.elapsed());
-    assert!(sum_without(&a.metrics(), "baton_mount_delegated", &[]) > 0);
+    assert!(a.metric("delegated") > 0);
     let list = "find t -printf '%p %i %n %m %s %b %T@ %C@\\n'";
     assert_eq!(sh(a.dir(), list), sh(b.dir(), list));
     sh(b.dir(), &format!("tar df {}/t.tar", local.display()));

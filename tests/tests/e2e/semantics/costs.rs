@@ -131,9 +131,7 @@ fn mounts_of_one_region_share_what_they_know_without_a_round_trip() {
         fs::write(dir.join(format!("f{i}")), "content").unwrap();
     }
     // Only the leader recalls a delegation, so the test begins when the files have been returned for disuse.
-    eventually("nothing is delegated", Duration::from_secs(60), || {
-        (sum_without(&one.metrics(), "baton_mount_delegated", &[]) == 0).then_some(())
-    });
+    eventually("nothing is delegated", Duration::from_secs(60), || (one.metric("delegated") == 0).then_some(()));
     thread::sleep(Duration::from_secs(5));
     let other = eventually_ok(TRIES_FOR, || {
         let other = start();
