@@ -85,13 +85,14 @@ impl Run {
         Run { listing, more, is_upwards: false, is_for_lookups: false }
     }
 
-    /// Makes the page of a directory's newest names begin where a listing does, so that it answers that listing too.
-    fn aligned(mut self, copies: &Copies) -> Run {
-        let ReadDir { ino, after, max, .. } = &mut self.listing;
-        if let Some(unused) = copies.cache.inode(*ino).and_then(|dir| after.0.checked_sub(dir.next_cookie.0)) {
-            (*after, *max) = (Cookie(0), u64::from(*max).saturating_sub(unused) as u32);
-        }
-        self
+    /// Starts a directory's newest page at cookie 0, so that the page also answers a listing. Returns `None` for a page
+    /// beyond the newest one.
+    fn aligned(self, copies: &Copies) -> Option<Run> {
+        let ReadDir { ino, after, max, .. } = self.listing;
+        let unused = copies.cache.inode(ino).and_then(|dir| after.0.checked_sub(dir.next_cookie.0));
+        let Some(unused) = unused else { return Some(self) };
+        let max = u64::from(max).saturating_sub(unused) as u32;
+        (max > 0).then_some(Run { listing: ReadDir { after: Cookie(0), max, ..self.listing }, ..self })
     }
 
     /// Returns the next page after this answer.
@@ -143,10 +144,11 @@ impl Ahead {
         self.listed = now;
         // A crowded cache may have a directory, and lack those below it.
         if copies.is_crowded() {
-            if list.after == Cookie(0) {
+            let enters = list.after == Cookie(0);
+            if enters {
                 self.take_shown(list.ino);
             }
-            self.show(list, entries);
+            self.show(list.ino, entries, enters);
         }
     }
 
@@ -199,13 +201,15 @@ impl Ahead {
         });
         let run =
             self.running.take_if(|run| call == NOBODY && matches!(query, Query::ReadDir(list) if *list == run.listing));
+        let is_for_lookups = run.as_ref().is_some_and(|run| run.is_for_lookups);
+        let enters = !is_for_lookups && matches!(query, Query::ReadDir(ReadDir { after: Cookie(0), .. }));
         match (query, reply, name) {
             (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, copies, now),
             (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, end }), Some(_)) => {
                 // A walk looks up evicted directories. Their page also has those that the walk has passed.
-                let may_be_passed = run.as_ref().is_some_and(|run| run.is_for_lookups) && copies.is_crowded();
+                let may_be_passed = is_for_lookups && copies.is_crowded();
                 if !may_be_passed {
-                    self.show(list, entries);
+                    self.show(list.ino, entries, enters);
                 }
                 // A single missing page means only that one of its files has changed.
                 self.streak = if self.ended == Some((list.ino, list.after)) { self.streak + 1 } else { 0 };
@@ -219,33 +223,30 @@ impl Ahead {
             _ => {}
         }
         if let (NOBODY, Query::ReadDir(list)) = (call, query) {
-            self.end_guess(list);
-        }
-    }
-
-    fn end_guess(&mut self, page: &ReadDir) {
-        self.under_way.extract_if(.., |place| *place == (page.ino, page.after)).next();
-        if page.after == Cookie(0) {
-            self.take_shown(page.ino);
+            self.under_way.extract_if(.., |place| *place == (list.ino, list.after)).next();
+            if enters {
+                self.take_shown(list.ino);
+            }
         }
     }
 
     /// Notes the directories of a page. A walk comes to them after those of the pages before. A full cache may have a
     /// page listed again in the middle of a walk, which must not bring back the directories that the walk has passed.
-    fn show(&mut self, page: &ReadDir, entries: &[DirEntry]) {
-        let is_sibling = |shown: &Shown| shown.parent == page.ino;
+    /// They come back only if the walk `enters` their parent again.
+    fn show(&mut self, dir: Ino, entries: &[DirEntry], enters: bool) {
+        let is_sibling = |shown: &Shown| shown.parent == dir;
         let mut below = Vec::from_iter(entries.iter().rev().filter(|entry| entry.kind == Kind::Directory));
         if below.is_empty() {
             return;
         }
-        if page.after == Cookie(0) {
+        if enters {
             self.shown.retain(|shown| !is_sibling(shown));
         }
         let last = self.shown.iter().filter(|shown| is_sibling(shown)).map(|shown| shown.cookie).min();
         below.retain(|entry| last.is_none_or(|last| entry.cookie < last));
-        let at = self.shown.iter().position(|shown| is_sibling(shown) || shown.is_guessed && shown.dir == page.ino);
+        let at = self.shown.iter().position(|shown| is_sibling(shown) || shown.is_guessed && shown.dir == dir);
         let at = at.unwrap_or(self.shown.len());
-        self.shown.splice(at..at, below.into_iter().map(|entry| Shown::new(page.ino, entry)));
+        self.shown.splice(at..at, below.into_iter().map(|entry| Shown::new(dir, entry)));
         self.shown.drain(..self.shown.len().saturating_sub(SHOWN_MAX));
     }
 
@@ -280,7 +281,8 @@ impl Ahead {
         if self.under_way.len() >= UNDER_WAY_MAX {
             return None;
         }
-        let run = self.due.take().map(|run| run.aligned(copies));
+        let run = self.due.take().and_then(|run| run.aligned(copies));
+        let run = run.filter(|run| !self.under_way.contains(&(run.listing.ino, run.listing.after)));
         if !copies.have_room_for_guess() {
             return None;
         }

@@ -288,8 +288,20 @@ fn the_pages_that_lookups_have_brought_answer_a_listing() {
         // The kernel checks the directory's mode first.
         reader.ask(GetAttr { ino: Ino::ROOT });
         (0..files).for_each(|number| _ = reader.look_up(if is_upwards { number } else { files - 1 - number }));
+        let guessed = reader.listed;
         reader.read_root(files);
-        assert_eq!(reader.listed, files, "upwards: {is_upwards}");
+        assert_eq!([guessed, reader.listed], [files; 2], "upwards: {is_upwards}");
+    }
+}
+
+#[test]
+fn guesses_for_lookups_end_at_the_newest_page() {
+    for (files, first, has_dir) in [(2_800, 2_045, true), (800, 0, false)] {
+        let mut reader = Reader::with_files(files);
+        has_dir.then(|| reader.ask(GetAttr { ino: Ino::ROOT }));
+        (first..files).for_each(|number| _ = reader.look_up(number));
+        (0..3).for_each(|_| reader.round_trip());
+        assert_eq!(reader.listed, files - first);
     }
 }
 
