@@ -81,7 +81,7 @@ impl Cache {
         self.listed.inode(ino).or_else(|| self.held.get(&Object::Whole(ino))?.inode())
     }
 
-    /// Returns a search for the inodes of a directory's entries, which is fastest in the order of its listing.
+    /// Returns a function that finds the inodes of a directory's entries, fastest in the order of its listing.
     pub(super) fn finder<'c>(&'c self, dir: Ino) -> impl FnMut(&Name) -> Option<(Ino, &'c Inode)> {
         let mut listed = self.listed.finder(dir);
         move |name| {

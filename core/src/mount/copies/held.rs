@@ -57,12 +57,12 @@ impl Times {
         Times { since: now, used: now, ..Times::default() }
     }
 
-    /// Notes that a recall has to send the kernel a notice until then.
+    /// Notes that a recall before this time has to send the kernel a notice.
     pub(super) fn notify_until(&mut self, until: u64) {
         self.until = self.until.max(until + KERNEL_ROUNDS_US);
     }
 
-    /// Notes attributes that the kernel gets with a name, and keeps `until` then if no notice reaches them.
+    /// Notes attributes that come with a name, and are valid up to `until`. Recalls send a notice up to `notified`.
     pub(super) fn show_with_name(&mut self, until: u64, notified: u64) {
         self.notify_until(notified);
         self.sure_until = self.sure_until.max(until + KERNEL_ROUNDS_US);

@@ -85,8 +85,8 @@ impl Listed {
         self.files.get(&ino).map(|file| &file.inode)
     }
 
-    /// Returns a search for the files of a directory by their names. A listing usually goes down through the inode
-    /// numbers, so the search first tries the file below the last one.
+    /// Returns a function that finds a directory's files by name. A listing usually goes down through the inode
+    /// numbers, so the function first tries the file below the last one.
     pub(super) fn finder<'l>(&'l self, dir: Ino) -> impl FnMut(&Name) -> Option<(Ino, &'l Inode)> {
         let mut below = btree_map::Range::<Ino, Box<File>>::default();
         move |name| {
