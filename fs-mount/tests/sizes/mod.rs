@@ -3,12 +3,12 @@
 use crate::support::{Fs, InMemory};
 use baton_core::meta::Query;
 use baton_core::mount::{Call, Forget, Pages, Part};
-use baton_core::types::Ino;
+use baton_core::types::{Errno, Ino};
 use baton_fs_mount::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, status_field};
-use rustix::fs::{Advice, AtFlags, StatxFlags, fadvise, statx};
+use rustix::fs::{Advice, AtFlags, OFlags, StatxFlags, fadvise, statx};
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -20,6 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 type Request = (Who, Call, OnDone);
 
 /// A file system that lets the kernel cache pages, and leaves the requests for pages and attributes to the test.
+/// Every sync fails.
 struct Scripted {
     files: Arc<InMemory>,
     kernel: OnceLock<Kernel>,
@@ -35,6 +36,7 @@ impl Caller for Scripted {
             (Call::Write { .. }, Some(test)) if self.holds_writes.load(Ordering::SeqCst) => {
                 drop(test.send((who, call, done)))
             }
+            (Call::Sync { .. }, _) => done(Err(Errno::EIO), Kept::default()),
             (Call::Open { write: false, .. }, _) => {
                 let cached = move |outcome, kept| done(outcome, Kept { pages: Pages::Fresh, ..kept });
                 self.files.call(who, call, Box::new(cached));
@@ -65,7 +67,7 @@ struct Scene {
     reader: Arc<File>,
     here: File,
     elsewhere: File,
-    _mounts: [Fs; 2],
+    mounts: [Fs; 2],
 }
 
 impl Scene {
@@ -79,7 +81,7 @@ impl Scene {
         let [here, elsewhere] = mounts.each_ref().map(|fs| File::options().append(true).open(fs.path("file")).unwrap());
         let (test, requests) = channel();
         *caller.test.lock().unwrap() = Some(test);
-        Scene { requests, caller, reader, here, elsewhere, _mounts: mounts }
+        Scene { requests, caller, reader, here, elsewhere, mounts }
     }
 
     fn begin_read(&self, offset: u64) -> JoinHandle<String> {
@@ -165,6 +167,18 @@ fn an_append_to_the_kernels_old_size_shows_no_zeros() {
     scene.elsewhere.set_len(4).unwrap();
     append(&scene.here, "news");
     assert_eq!(scene.overtaken_read(|| ()), "old news");
+}
+
+#[test]
+fn a_read_has_the_bytes_of_a_write_whose_sync_has_failed() {
+    let scene = Scene::new();
+    let path = scene.mounts[0].path("file");
+    let write = spawn(move || {
+        let mut file = File::options().append(true).custom_flags(OFlags::SYNC.bits() as i32).open(path).unwrap();
+        file.write(b"s").map_err(|error| error.raw_os_error())
+    });
+    assert_eq!(scene.finish(write, drop), Err(Some(rustix::io::Errno::IO.raw_os_error())));
+    assert_eq!(scene.overtaken_read(|| ()), "old texts");
 }
 
 #[test]
