@@ -179,6 +179,23 @@ fn repeated_walks_beyond_the_cache_fetch_a_part_of_the_tree_and_see_all_changes(
     assert_eq!(walk(), "72\n");
 }
 
+/// Each attempt has a new mount, because a lost lease on a busy machine empties the cache.
+#[test]
+fn a_listing_after_lookups_fetches_few_entries() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "checked");
+    place.sh("for dir in $(seq 10); do mkdir $dir; (cd $dir; seq 100 | xargs touch); done; baton put . $T");
+    eventually_ok(TRIES_FOR, || {
+        let mount = Mount::start_with(cluster.address(cluster.leader()), &["--metrics", "127.0.0.1:0"]);
+        let tree = mount.path("checked");
+        sh(&tree, "for dir in $(seq 10); do stat $(seq -f $dir/%g 100); done");
+        let guessed = mount.metric("listed_total");
+        assert_eq!(sh(&tree, "find . -type f | wc -l"), "1000\n");
+        let listed = mount.metric("listed_total") - guessed;
+        (guessed >= 900 && listed < 150).then_some(()).ok_or(format!("{listed} entries were fetched after {guessed}"))
+    });
+}
+
 /// A walk waits for the guesses that are under way, which a lost node never answers.
 #[test]
 fn walks_beyond_the_cache_see_every_file_while_leaders_are_killed() {
