@@ -81,17 +81,6 @@ impl Cache {
         self.listed.inode(ino).or_else(|| self.held.get(&Object::Whole(ino))?.inode())
     }
 
-    /// Returns a function that finds the inodes of a directory's entries, fastest in the order of its listing.
-    pub(super) fn finder<'c>(&'c self, dir: Ino) -> impl FnMut(&Name) -> Option<(Ino, &'c Inode)> {
-        let mut listed = self.listed.finder(dir);
-        move |name| {
-            listed(name).or_else(|| {
-                let ino = self.held.get(&Object::Entry(dir, name.clone()))?.found()?;
-                Some((ino, self.inode(ino)?))
-            })
-        }
-    }
-
     /// Returns the known inodes with these numbers.
     pub(crate) fn inodes(&self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &Inode)> {
         let copies = self.held.range(Object::Whole(inos.start)..Object::Whole(inos.end));

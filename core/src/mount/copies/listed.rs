@@ -85,20 +85,6 @@ impl Listed {
         self.files.get(&ino).map(|file| &file.inode)
     }
 
-    /// Returns a function that finds a directory's files by name. A listing usually goes down through the inode
-    /// numbers, so the function first tries the file below the last one.
-    pub(super) fn finder<'l>(&'l self, dir: Ino) -> impl FnMut(&Name) -> Option<(Ino, &'l Inode)> {
-        let mut below = btree_map::Range::<Ino, Box<File>>::default();
-        move |name| {
-            let neighbour = below.next_back().filter(|(_, file)| file.place.0 == dir && file.place.1 == *name);
-            let (ino, file) = neighbour.or_else(|| {
-                below = self.files.range(..=self.entry(dir, name)?.ino);
-                below.next_back()
-            })?;
-            Some((*ino, &file.inode))
-        }
-    }
-
     pub(super) fn inodes(&self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &Inode)> {
         self.files.range(inos).map(|(ino, file)| (*ino, &file.inode))
     }
