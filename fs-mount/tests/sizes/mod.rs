@@ -85,11 +85,8 @@ impl Scene {
     }
 
     fn begin_read(&self, offset: u64) -> JoinHandle<String> {
-        let (reader, mut bytes) = (self.reader.clone(), [0; 100]);
-        spawn(move || {
-            let len = reader.read_at(&mut bytes, offset).unwrap();
-            String::from_utf8_lossy(&bytes[..len]).into_owned()
-        })
+        let reader = self.reader.clone();
+        spawn(move || read(&reader, offset))
     }
 
     fn begin_stat(&self) -> JoinHandle<u64> {
@@ -119,14 +116,24 @@ impl Scene {
         thread.join().unwrap()
     }
 
-    /// Reads while a notice overtakes each reply to the reader. `on_stat` runs when the mount itself asks.
-    fn overtaken_read(&self, mut on_stat: impl FnMut()) -> String {
+    fn overtaken_read(&self, on_stat: impl FnMut()) -> String {
+        self.overtake(self.begin_read(0), on_stat)
+    }
+
+    /// Finishes a read while a notice overtakes each reply to the reader. `on_stat` runs when the mount itself asks.
+    fn overtake(&self, read: JoinHandle<String>, mut on_stat: impl FnMut()) -> String {
         let (ino, mut reader) = (Ino(self.elsewhere.metadata().unwrap().ino()), None);
-        self.finish(self.begin_read(0), |who| match *reader.get_or_insert(who) == who {
+        self.finish(read, |who| match *reader.get_or_insert(who) == who {
             true => self.caller.kernel.get().unwrap().forget_at_once(ino),
             false => on_stat(),
         })
     }
+}
+
+fn read(file: &File, offset: u64) -> String {
+    let mut bytes = [0; 100];
+    let len = file.read_at(&mut bytes, offset).unwrap();
+    String::from_utf8_lossy(&bytes[..len]).into_owned()
 }
 
 fn append(mut file: &File, text: &str) {
@@ -169,16 +176,17 @@ fn an_append_to_the_kernels_old_size_shows_no_zeros() {
     assert_eq!(scene.overtaken_read(|| ()), "old news");
 }
 
+/// One thread writes and reads, because the mount relies on a write's size as soon as the writer asks again.
 #[test]
 fn a_read_has_the_bytes_of_a_write_whose_sync_has_failed() {
     let scene = Scene::new();
-    let path = scene.mounts[0].path("file");
-    let write = spawn(move || {
-        let mut file = File::options().append(true).custom_flags(OFlags::SYNC.bits() as i32).open(path).unwrap();
-        file.write(b"s").map_err(|error| error.raw_os_error())
+    let (path, reader) = (scene.mounts[0].path("file"), scene.reader.clone());
+    let program = spawn(move || {
+        let file = File::options().append(true).custom_flags(OFlags::SYNC.bits() as i32).open(path).unwrap();
+        assert_eq!(rustix::io::write(&file, b"s"), Err(rustix::io::Errno::IO));
+        read(&reader, 0)
     });
-    assert_eq!(scene.finish(write, drop), Err(Some(rustix::io::Errno::IO.raw_os_error())));
-    assert_eq!(scene.overtaken_read(|| ()), "old texts");
+    assert_eq!(scene.overtake(program, || ()), "old texts");
 }
 
 #[test]
