@@ -350,7 +350,8 @@ fn every_promised_result_outlives_everything_that_goes_wrong() {
             &fresh.path("git"),
             "git fsck --strict --no-progress && git status --porcelain && git rev-list --count HEAD",
         );
-        assert_eq!(found.trim(), committed.to_string(), "git");
+        let traces = "git log -3 -p n; git show :n; git ls-files --debug n; od -c n; stat n .git/index";
+        assert_eq!(found.trim(), committed.to_string(), "git:\n{}", sh(&fresh.path("git"), traces));
     }
     if has_sqlite {
         let found = sh(&fresh.path("db"), "sqlite3 t.db 'select count(*) from t; pragma integrity_check'");
