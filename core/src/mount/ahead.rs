@@ -282,7 +282,7 @@ impl Ahead {
             return None;
         }
         let run = self.due.take().and_then(|run| run.aligned(copies));
-        let run = run.filter(|run| !self.under_way.contains(&(run.listing.ino, run.listing.after)));
+        let run = run.filter(|run| !self.is_under_way(&run.listing));
         if !copies.have_room_for_guess() {
             return None;
         }
@@ -300,7 +300,11 @@ impl Ahead {
         if let Some(run) = self.running.as_mut().filter(|run| (run.listing.ino, run.listing.after) == place) {
             run.more = more;
         }
-        self.under_way.contains(&place)
+        self.is_under_way(list)
+    }
+
+    fn is_under_way(&self, page: &ReadDir) -> bool {
+        self.under_way.contains(&(page.ino, page.after))
     }
 
     fn pages_ahead(&self, copies: &Copies) -> usize {
@@ -310,9 +314,10 @@ impl Ahead {
     fn next_directory(&mut self, copies: &mut Copies, now: u64) -> Option<ReadDir> {
         while self.credit > 0 {
             let at = self.shown.iter().rposition(|shown| !shown.is_guessed)?;
-            let shown = &mut self.shown[at];
-            let page = ReadDir { ino: shown.dir, after: Cookie(0), max: shown.entries as u32, attrs: true };
-            shown.is_guessed = !self.under_way.contains(&(page.ino, page.after)) && !copies.have_beginning(&page);
+            let Shown { dir, entries, .. } = self.shown[at];
+            let page = ReadDir { ino: dir, after: Cookie(0), max: entries as u32, attrs: true };
+            self.shown[at].is_guessed = !self.is_under_way(&page) && !copies.have_beginning(&page);
+            let shown = &self.shown[at];
             // A crowded cache would lose a guess that lies far beyond the directories that it has.
             if shown.is_guessed || copies.is_crowded() {
                 self.credit = self.credit.saturating_sub(shown.entries / ENTRIES_AHEAD);
