@@ -22,6 +22,11 @@ fn await_few_calls(mount: &Mount, line: &str, prints: &str, most: u64) {
     });
 }
 
+/// Puts numbered directories with numbered empty files into the cluster.
+fn put_tree(place: &Place, dirs: usize, files: usize) {
+    place.sh(&format!("for d in $(seq {dirs}); do mkdir $d; (cd $d; seq {files} | xargs touch); done; baton put . $T"));
+}
+
 #[test]
 fn the_kernel_keeps_the_entries_of_a_listing_until_they_change() {
     let cluster = Cluster::start();
@@ -165,7 +170,7 @@ fn a_directory_larger_than_the_cache_comes_in_bulk() {
 fn repeated_walks_beyond_the_cache_fetch_a_part_of_the_tree_and_see_all_changes() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "walked");
-    place.sh("for dir in $(seq 72); do mkdir $dir; (cd $dir; seq 500 | xargs touch); done; baton put . $T");
+    put_tree(&place, 72, 500);
     let mount = Mount::start_with(cluster.address(cluster.leader()), &["-o", "cache=24M", "--metrics", "127.0.0.1:0"]);
     let walk = || sh(&mount.path("walked"), "find . -type d -exec sleep 0.02 ';' -o -size +0 -print | wc -l");
     eventually_ok(TRIES_FOR, || {
@@ -184,7 +189,7 @@ fn repeated_walks_beyond_the_cache_fetch_a_part_of_the_tree_and_see_all_changes(
 fn a_listing_after_lookups_fetches_few_entries() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "checked");
-    place.sh("for dir in $(seq 10); do mkdir $dir; (cd $dir; seq 100 | xargs touch); done; baton put . $T");
+    put_tree(&place, 10, 100);
     eventually_ok(TRIES_FOR, || {
         let mount = Mount::start_with(cluster.address(cluster.leader()), &["--metrics", "127.0.0.1:0"]);
         let tree = mount.path("checked");
@@ -201,7 +206,7 @@ fn a_listing_after_lookups_fetches_few_entries() {
 fn walks_beyond_the_cache_see_every_file_while_leaders_are_killed() {
     let mut cluster = Cluster::start();
     let place = Place::new(&cluster, "walked");
-    place.sh("for dir in $(seq 60); do mkdir $dir; (cd $dir; seq 600 | xargs touch); done; baton put . $T");
+    put_tree(&place, 60, 600);
     let mount = Mount::start_with(&cluster.addresses(), &["-o", "cache=16M", "--metrics", "127.0.0.1:0"]);
     let (tree, stop) = (mount.path("walked"), AtomicBool::new(false));
     let calls = || mount.metric("call_seconds_count");
@@ -240,7 +245,7 @@ fn a_mount_does_not_leave_its_node_because_of_its_own_traffic() {
 fn a_walk_far_from_the_nodes_waits_for_few_of_its_directories() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "tree");
-    place.sh("for d in $(seq 20); do mkdir $d; (cd $d; seq 10 | xargs touch); done; baton put . $T");
+    put_tree(&place, 20, 10);
     let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
     eventually_ok(TRIES_FOR, || {
         let mount = Mount::start_with(&far, &["-o", "stay", "--metrics", "127.0.0.1:0"]);
