@@ -139,7 +139,9 @@ impl Journal {
         let Op::Replay(first) = &mut last.op else { return None };
         let (Op::Write(a), Op::Write(b)) = (&*first.op, &*next.op) else { return None };
         let continues = (a.ino, a.kill_suid, WriteAt::Offset(open.end), &last.cred) == (b.ino, b.kill_suid, b.at, cred);
-        (continues && last.load.bytes + data.len() <= REPLAYED_WRITE_MAX).then(|| {
+        // The file's ctime is the latest of all stamps, and the nodes get only the last one.
+        let is_later = next.stamp >= first.stamp;
+        (continues && is_later && last.load.bytes + data.len() <= REPLAYED_WRITE_MAX).then(|| {
             (first.stamp, first.outcome, first.merged) = (next.stamp, next.outcome, first.merged + 1);
             last.load.bytes += data.len();
             open.end += data.len() as u64;

@@ -42,6 +42,17 @@ fn the_first_change_goes_at_once_and_later_ones_gather_and_merge_in_their_order(
 }
 
 #[test]
+fn a_write_does_not_merge_with_one_of_a_later_date() {
+    let (mut journal, ino) = (Journal::default(), Ino(2));
+    for (offset, stamp) in (0..).zip([5, 6, 4].map(|secs| Stamp::new(secs, 0))) {
+        let write = Write { ino, at: WriteAt::Offset(offset), data: WriteData::Inline("x".into()), kill_suid: false };
+        let replay = Replay { op: Box::new(write.into()), stamp, made: None, merged: 0, outcome: 0 };
+        journal.record(Cred::ROOT, replay, [ino].into_iter(), 0);
+    }
+    assert_eq!(send(&mut journal, 0), [2, 1]);
+}
+
+#[test]
 fn nothing_overtakes_a_long_write_and_its_bytes_go_inline_if_no_node_takes_a_slice() {
     for (outcome, inline) in
         [(Ok(vec![NodeId(1)]), 0), (Err(SliceFault::Full), 100_000), (Err(SliceFault::Unreachable), 100_000)]
