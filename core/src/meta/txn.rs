@@ -1,6 +1,7 @@
 //! A transaction: the changes that one operation, or one batch of operations, has made so far, above the store that it
 //! reads from.
 
+use super::value::When;
 use super::{Entry, Inode, Key, Run, Stop, Store, Value, Volume};
 use crate::limits::{EXTENTS_AT_ONCE, INLINE_WRITE_MAX};
 use crate::types::{Delegations, Errno, Ino, Kind, Name, SessionId, Stamp};
@@ -35,6 +36,8 @@ pub struct Txn<'s, S: Store + ?Sized> {
     pub has_long_extents: bool,
     /// Whether a holder can copy a file ahead, in the version in force.
     pub replays_copy_range: bool,
+    /// Whether a change brings a ctime back from the future, in the version in force.
+    pub resets_ctime: bool,
 }
 
 impl<'s, S: Store + ?Sized> Txn<'s, S> {
@@ -54,6 +57,7 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
             hides_reaped: true,
             has_long_extents: true,
             replays_copy_range: true,
+            resets_ctime: true,
         }
     }
 
@@ -61,6 +65,10 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
     /// [`OPERATION_KEYS_MAX`](crate::limits::OPERATION_KEYS_MAX).
     pub fn keys(&self) -> usize {
         self.keys.get()
+    }
+
+    pub(super) fn when(&self) -> When {
+        When { stamp: self.now, resets_ctime: self.resets_ctime }
     }
 
     fn count(&self, keys: usize) {
@@ -175,9 +183,9 @@ impl<S: Store + ?Sized> Txn<'_, S> {
     }
 
     /// Changes an existing inode.
-    pub(super) fn update(&mut self, ino: Ino, change: impl FnOnce(&mut Inode, Stamp)) -> Run<Inode> {
+    pub(super) fn update(&mut self, ino: Ino, change: impl FnOnce(&mut Inode, When)) -> Run<Inode> {
         let mut inode = self.inode(ino)?;
-        change(&mut inode, self.now);
+        change(&mut inode, self.when());
         self.put_inode(ino, inode)
     }
 }

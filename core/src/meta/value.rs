@@ -170,18 +170,25 @@ impl Inode {
     }
 }
 
-/// Updates of the timestamps. The state machine ensures that the time of commands never goes back, so the timestamps do
-/// not go back either, unless `utimens` sets an earlier one. Reading does not change atime, which is set only when the
-/// object is created, and by `utimens`.
+/// The time of a change.
+#[derive(Clone, Copy)]
+pub(super) struct When {
+    pub(super) stamp: Stamp,
+    /// Whether the stamp replaces a later ctime too.
+    pub(super) resets_ctime: bool,
+}
+
+/// Updates of the timestamps. Reading does not change atime, which is set only when the object is created, and by
+/// `utimens`.
 impl Inode {
     /// Records a change of the object that leaves its content as it is.
-    pub(super) fn changed(&mut self, now: Stamp) {
-        self.ctime = self.ctime.max(now);
+    pub(super) fn changed(&mut self, now: When) {
+        self.ctime = if now.resets_ctime { now.stamp } else { self.ctime.max(now.stamp) };
     }
 
     /// Records a change of the content: a file's bytes or a directory's entries.
-    pub(super) fn modified(&mut self, now: Stamp) {
-        self.mtime = now;
+    pub(super) fn modified(&mut self, now: When) {
+        self.mtime = now.stamp;
         self.content = self.content.next();
         self.changed(now);
     }

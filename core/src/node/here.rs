@@ -2,6 +2,7 @@
 
 use super::config::{Config, Fit, Recovered, Unfit};
 use super::consensus::{Consensus, LOG_BYTES_SOON};
+use super::date::Date;
 use super::io::{Conn, Now, Output};
 use super::outbox::Outbox;
 use super::reports::Reports;
@@ -20,6 +21,7 @@ const STORE_US: u64 = 1_000_000;
 
 pub(super) struct Here {
     pub(super) now: Now,
+    pub(super) date: Date,
     pub(super) consensus: Consensus,
     pub(super) state: State,
     pub(super) reports: Reports,
@@ -42,7 +44,13 @@ impl Here {
         out.push(Output::Keeps(newest_of(&recovered.entries)));
         let state = State::new(recovered.base.clone(), recovered.stored, config.speaks, config.extents_at_once);
         let consensus = Consensus::new(config, recovered, listed, now.mono)?;
-        Ok(Here { now, consensus, state, reports: Reports::default(), principals: BTreeMap::new(), stores_from: 0 })
+        let (date, reports) = (Date::new(now), Reports::default());
+        Ok(Here { now, date, consensus, state, reports, principals: BTreeMap::new(), stores_from: 0 })
+    }
+
+    pub(super) fn is_now(&mut self, now: Now) {
+        self.now = now;
+        self.date.advance(now);
     }
 
     pub(super) fn mono(&self) -> u64 {
@@ -113,6 +121,18 @@ impl Here {
                 false
             }
         }
+    }
+
+    /// Applies the next part of a committed entry, and takes the date from it.
+    pub(super) fn apply_next(&mut self, out: &mut Outbox) {
+        match self.state.current_stamp() {
+            Some(stamp) if !self.leads() => self.date.follow(stamp),
+            // The last entries of the old leader have waited for the election.
+            Some(stamp) if !self.is_settled() => self.date.pass(stamp),
+            // Through a leader's own entries, mounts could keep its date ahead of its clock for ever.
+            _ => {}
+        }
+        self.state.advance(&mut out.load);
     }
 
     /// Lets the time pass for Raft. Returns the time for which this node was paused, if it was.

@@ -29,6 +29,7 @@
 
 mod config;
 mod consensus;
+mod date;
 mod gate;
 mod here;
 mod io;
@@ -129,7 +130,7 @@ impl NodeMachine {
     }
 
     fn begin_step(&mut self, now: Now) {
-        self.here.now = now;
+        self.here.is_now(now);
         self.out.begin_step();
     }
 
@@ -179,7 +180,7 @@ impl NodeMachine {
             return;
         }
         while self.out.load.has_room() && self.here.state.has_more() {
-            self.here.state.advance(&mut self.out.load);
+            self.here.apply_next(&mut self.out);
             self.carry_out_effects();
         }
         self.here.consensus.applied_up_to(self.here.applied());

@@ -4,6 +4,7 @@
 mod breaks;
 mod copies;
 mod crowding;
+mod dates;
 mod disks;
 mod fairness;
 mod freezing;
@@ -50,6 +51,8 @@ struct Cluster {
     topology: Topology,
     peers: BTreeMap<NodeId, Peer>,
     now: u64,
+    /// The errors of the nodes' times of day, in seconds.
+    dates_off_by: BTreeMap<NodeId, i64>,
     cut: BTreeSet<NodeId>,
     /// Links between two nodes that are cut. Each is listed in one direction only.
     cut_links: BTreeSet<(NodeId, NodeId)>,
@@ -105,6 +108,7 @@ impl Cluster {
             topology,
             peers: BTreeMap::new(),
             now: 1_000_000,
+            dates_off_by: BTreeMap::new(),
             cut: BTreeSet::new(),
             cut_links: BTreeSet::new(),
             deaf: BTreeSet::new(),
@@ -185,7 +189,8 @@ impl Cluster {
     /// Delivers everything that was sent.
     fn settle(&mut self) {
         while let Some(id) = self.peers.iter().find(|(_, p)| !p.inbox.is_empty()).map(|(id, _)| *id) {
-            let now = at(self.now);
+            let mut now = at(self.now);
+            now.real.secs += self.dates_off_by.get(&id).unwrap_or(&0);
             let Some(peer) = self.peers.get_mut(&id) else { return };
             let inputs = std::mem::take(&mut peer.inbox);
             for output in peer.machine.step(now, inputs) {

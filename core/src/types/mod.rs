@@ -17,6 +17,7 @@ mod rules;
 mod services;
 mod space;
 mod stamp;
+mod stamper;
 
 pub use attr::{Attr, Kind};
 pub use cred::{Cred, Owner};
@@ -35,3 +36,4 @@ pub use rules::{Files, Rule, Rules};
 pub use services::{Service, Services};
 pub use space::Space;
 pub use stamp::Stamp;
+pub(crate) use stamper::Stamper;

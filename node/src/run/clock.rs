@@ -24,8 +24,9 @@ impl Clock {
         (since_boot() - self.0).as_micros() as u64 + 1
     }
 
+    /// Reads both clocks. A delay between them would put the node's date ahead if the time of day were read last.
     pub fn now(&self) -> Now {
-        Now { mono: self.mono(), real: real() }
+        Now { real: real(), mono: self.mono() }
     }
 }
 

@@ -55,7 +55,7 @@ impl CopyRange {
         let end = self.to_offset + copied;
         content::write_spans(txn, self.to, &mut target, (self.to_offset, end), spans)?;
         target.size = target.size.max(end);
-        target.modified(txn.now);
+        target.modified(txn.when());
         privileges::withdraw_by_change(txn, self.to, &mut target, cred)?;
         txn.put_inode(self.to, target)?;
         Ok(Answer::Copied(copied))

@@ -48,7 +48,7 @@ impl Create {
                 return content::settle(txn, entry.ino, inode);
             }
             content::truncate(txn, entry.ino, &mut inode, 0)?;
-            inode.modified(txn.now);
+            inode.modified(txn.when());
             privileges::withdraw_by_change(txn, entry.ino, &mut inode, cred)?;
             inode = txn.put_inode(entry.ino, inode)?;
         }

@@ -30,7 +30,7 @@ impl Step for CreateWhole {
         if !self.data.is_empty() {
             content::write_inline(txn, made.ino, &mut inode, 0, &self.data)?;
             inode.size = self.data.len() as u64;
-            inode.modified(txn.now);
+            inode.modified(txn.when());
         }
         inode.mtime = self.mtime;
         let inode = txn.put_inode(made.ino, inode)?;

@@ -44,7 +44,7 @@ impl Step for Fallocate {
         if !self.keep_size {
             inode.size = inode.size.max(done);
         }
-        inode.modified(txn.now);
+        inode.modified(txn.when());
         privileges::withdraw_by_change(txn, self.ino, &mut inode, cred)?;
         let inode = txn.put_inode(self.ino, inode)?;
         Ok(if done < end { Answer::UpTo(done) } else { Answer::Attr(inode.attr(self.ino)) })

@@ -16,7 +16,7 @@ impl Step for RemoveXattr {
         xattr::may_remove(&inode, &self.name, cred)?;
         xattr::get(txn, self.ino, &self.name)?.ok_or(Errno::ENODATA)?;
         xattr::remove(txn, self.ino, &mut inode, &self.name)?;
-        inode.changed(txn.now);
+        inode.changed(txn.when());
         txn.put_inode(self.ino, inode)?;
         Ok(Answer::Done)
     }

@@ -33,6 +33,8 @@ impl Replay {
     /// Runs the operation, at the mount or at a node. Returns its answer and the digest of its outcome.
     pub fn carry_out<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<(Answer, u64)> {
         (txn.now, txn.reserved, txn.inline_max) = (self.stamp, self.made, REPLAYED_WRITE_MAX);
+        // A mount's date may lag behind the one by which the object was changed last.
+        txn.resets_ctime = false;
         let session = txn.session;
         // Only a lock needs its session. Without one, broken locks refuse no write: the next holder of the lock cannot
         // have used the file yet.

@@ -46,7 +46,7 @@ impl Step for SetAttr {
         wish.change_mode(&mut inode, cred)?;
         wish.change_size(txn, &mut inode, cred)?;
         wish.change_times(&mut inode, txn.now);
-        inode.changed(txn.now);
+        inode.changed(txn.when());
         let inode = txn.put_inode(self.ino, inode)?;
         Ok(Answer::Attr(inode.attr(self.ino)))
     }
@@ -67,7 +67,7 @@ impl SetAttr {
     fn leave_owner<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, mut inode: Inode, cred: &Cred) -> Run<Answer> {
         if inode.kind != Kind::Directory && access::owns(&inode, cred) {
             privileges::withdraw(txn, self.ino, &mut inode, cred)?;
-            inode.changed(txn.now);
+            inode.changed(txn.when());
             inode = txn.put_inode(self.ino, inode)?;
         }
         Ok(Answer::Attr(inode.attr(self.ino)))
@@ -156,7 +156,7 @@ impl SetAttr {
         let Some(size) = self.size else { return Ok(()) };
         locks::must_not_be_broken(txn, self.ino)?;
         content::truncate(txn, self.ino, inode, size)?;
-        inode.modified(txn.now);
+        inode.modified(txn.when());
         privileges::withdraw_by_change(txn, self.ino, inode, cred)
     }
 

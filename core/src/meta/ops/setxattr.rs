@@ -37,7 +37,7 @@ impl Step for SetXattr {
         if !exists {
             xattr::list(txn, self.ino, &mut inode, &self.name)?;
         }
-        inode.changed(txn.now);
+        inode.changed(txn.when());
         txn.put_inode(self.ino, inode)?;
         txn.put(Key::Xattr(self.ino, self.name.clone()), Value::Xattr(self.value.clone()));
         Ok(Answer::Done)

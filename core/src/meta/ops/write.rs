@@ -63,7 +63,7 @@ impl Step for Write {
             }
         }
         inode.size = inode.size.max(end);
-        inode.modified(txn.now);
+        inode.modified(txn.when());
         match self.kill_suid {
             true => privileges::withdraw(txn, self.ino, &mut inode, cred)?,
             false => privileges::withdraw_capability(txn, self.ino, &mut inode)?,

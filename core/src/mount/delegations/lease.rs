@@ -2,13 +2,11 @@
 
 use crate::meta::Terms;
 use crate::mount::copies::lease_end;
-use crate::types::Stamp;
+use crate::types::{Stamp, Stamper};
 
 /// The interval between renewals, and the time after which an unanswered one is replaced.
 const RENEW_US: u64 = 250_000;
 const LOST_US: u64 = 750_000;
-/// The most by which the mount's idea of the date may lag.
-const LAG_NS: i128 = 1_000_000_000;
 
 #[derive(Default)]
 pub(crate) struct Lease {
@@ -16,9 +14,9 @@ pub(crate) struct Lease {
     pub(crate) terms: Terms,
     asked: u64,
     is_asking: bool,
-    /// The cluster's date when this mount's clock showed 0, and the newest timestamp, in nanoseconds.
+    /// The cluster's date when this mount's clock showed 0, in nanoseconds.
     began: i128,
-    newest: i128,
+    stamper: Stamper,
 }
 
 impl Lease {
@@ -32,28 +30,26 @@ impl Lease {
     }
 
     /// Takes new terms. Returns whether the last lease was over by the cluster's date. The mount's own clock misses
-    /// that if it has stood still, as in a paused virtual machine.
+    /// that if it has stood still, as in a paused virtual machine. A date that was set back may hide any pause.
     pub(super) fn came(&mut self, terms: Terms, now: u64) -> bool {
-        let was_over = terms.date.as_nanos() - self.terms.date.as_nanos() > i128::from(self.terms.lasts) * 1_000;
+        let was_over =
+            terms.date.as_nanos().abs_diff(self.terms.date.as_nanos()) > u128::from(self.terms.lasts) * 1_000;
         (self.until, self.is_asking) = (lease_end(self.asked, terms.lasts), false);
         self.terms = terms;
         self.began = terms.date.as_nanos() - i128::from(now) * 1_000;
         was_over
     }
 
-    fn date(&self, now: u64) -> i128 {
-        self.began + i128::from(now) * 1_000
+    fn date(&self, now: u64) -> Stamp {
+        Stamp::from_nanos(self.began + i128::from(now) * 1_000)
     }
 
     /// Notes a timestamp that a program has seen. Its later changes get later ones, as `make` expects.
     pub(crate) fn saw(&mut self, stamp: Stamp, now: u64) {
-        if stamp.as_nanos() < self.date(now) + LAG_NS {
-            self.newest = self.newest.max(stamp.as_nanos());
-        }
+        self.stamper.saw(stamp, self.date(now));
     }
 
     pub(super) fn next_stamp(&mut self, now: u64) -> Stamp {
-        self.newest = self.date(now).max(self.newest + 1);
-        Stamp::from_nanos(self.newest)
+        self.stamper.next(self.date(now))
     }
 }

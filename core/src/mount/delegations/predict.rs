@@ -4,7 +4,7 @@ use crate::limits::{REPLAYED_COPY_MAX, REPLAYED_WRITE_MAX};
 use crate::meta::ops::{CopyRange, Create, Rename, RenameHow, Replay, SliceRef, Write, WriteAt, WriteData};
 use crate::meta::{Answer, Fault, Inode, Key, Op, Stop, Store, Txn, Value, Volume};
 use crate::mount::records::Records;
-use crate::types::{ClusterId, Cred, Errno, Ino, Kind, NodeId, SessionId, SliceId, Stamp};
+use crate::types::{ClusterId, Cred, Errno, Ino, Kind, NodeId, SessionId, SliceId, Stamp, Stamper};
 use std::collections::BTreeMap;
 
 pub(crate) enum Outcome {
@@ -63,6 +63,10 @@ pub(super) fn predict(
         && let Some(Some(Value::Inode(after))) = changes.get(&Key::Inode(ino))
         && (after.covers > 0 || records.allocation(ino).is_none())
     {
+        return Outcome::Unknown;
+    }
+    // Only the nodes bring a ctime back from the future.
+    if changes.values().any(|new| matches!(new, Some(Value::Inode(new)) if Stamper::is_far_ahead(new.ctime, stamp))) {
         return Outcome::Unknown;
     }
     Outcome::Change(Change { answer, replay, records: changes })
@@ -160,6 +164,7 @@ mod tests {
     use proptest::prelude::*;
 
     const FILE: Ino = Ino(2);
+    const NOW: Stamp = Stamp { secs: 2_000_000_000, nanos: 0 };
     const UNLOCK: Unlock = Unlock { ino: FILE, owner: 1, kind: LockKind::Flock, start: 0, end: u64::MAX };
 
     fn lock(owner: u64, ticket: Option<u64>) -> Lock {
@@ -169,7 +174,7 @@ mod tests {
     /// Returns the answer if the mount decides the operation, and keeps its changes.
     fn decide(records: &mut Records, op: impl Into<Op>) -> Option<Answer> {
         let by = (Some(SessionId(1)), &Cred::ROOT);
-        let Outcome::Change(change) = predict(records, by, &op.into(), Stamp::default(), None, |_| true) else {
+        let Outcome::Change(change) = predict(records, by, &op.into(), NOW, None, |_| true) else {
             return None;
         };
         records.keep_predicted(&change.replay.op, change.records, 0);
@@ -355,6 +360,17 @@ mod tests {
     }
 
     #[test]
+    fn the_nodes_change_a_file_whose_ctime_is_far_ahead() {
+        let ctime_after_a_write = |ahead| {
+            let (world, mut records) = empty();
+            let file = Inode { ctime: Stamp::new(NOW.secs + ahead, 0), ..world.inode(FILE) };
+            records.keep([(Key::Inode(FILE), Some(Value::Inode(file)))], 0);
+            decide(&mut records, write(0, 1)).map(|_| records.inode(FILE).unwrap().ctime.secs - NOW.secs)
+        };
+        assert_eq!([-1, 1, 100].map(ctime_after_a_write), [Some(0), Some(1), None]);
+    }
+
+    #[test]
     fn adjacent_writes_make_one_range() {
         let (_, mut records) = empty();
         for offset in [3, 5, 4, 2, 6, 4] {
@@ -386,7 +402,7 @@ mod tests {
             world.run(&Cred::ROOT, op).unwrap();
         }
         fetch(&world, &mut records);
-        let outcome = predict(&records, (None, &Cred::ROOT), &write(0, 1), Stamp::default(), None, |_| true);
+        let outcome = predict(&records, (None, &Cred::ROOT), &write(0, 1), NOW, None, |_| true);
         assert!(matches!(outcome, Outcome::Unknown));
     }
 

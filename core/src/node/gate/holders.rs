@@ -132,7 +132,7 @@ impl Holders {
         let has_room = has_room(&view.spaces, here.consensus.voters(), &here.consensus.members().staying());
         Terms {
             lasts: if has_room && !self.winding_down.contains_key(&question.who) { DELEGATION_LEASE_US } else { 0 },
-            date: here.now.real.max(here.state.last_stamp()),
+            date: here.date.now(),
             has_rules: matches!(view.get(&Key::Rules), Ok(Some(Value::Rules(rules))) if !rules.0.is_empty()),
             has_locks: here.state.delegates_locks(),
             has_large: here.state.delegates_large(),

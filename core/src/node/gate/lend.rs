@@ -173,7 +173,7 @@ impl Gate {
         self.without_copies.remove(&conn);
         out.tell(
             conn,
-            ToMount::Lease { sent, lasts: until - now, date: here.now.real, delegates: here.state.delegates() },
+            ToMount::Lease { sent, lasts: until - now, date: here.date.now(), delegates: here.state.delegates() },
         );
         Some(until)
     }

@@ -34,7 +34,7 @@ use crate::limits::SESSION_LEASE_MS;
 use crate::meta::{Fault, Key, Op, Store};
 use crate::protocol::{Item, ToPeer, TreeId, Walked};
 use crate::session::Reply;
-use crate::types::{AccessChange, AccessOrder, Fetching, Ino, Members, NodeId, SessionId, SliceId, Stamp};
+use crate::types::{AccessChange, AccessOrder, Fetching, Ino, Members, NodeId, SessionId, SliceId, Stamper};
 use drain::Drain;
 use members::Changing;
 use merging::Merging;
@@ -56,7 +56,7 @@ pub(super) struct Leader {
     /// Everything that waits to be proposed.
     queue: Turns,
     ahead: Ahead,
-    last_stamp: Stamp,
+    stamper: Stamper,
     /// For each session, the commands that were put into the queue in this term.
     queued: BTreeMap<SessionId, Window>,
     /// The node through which each session's commands come. The sessions of this node's own mounts are not listed.
@@ -90,7 +90,7 @@ impl Leader {
             since,
             queue: Turns::default(),
             ahead: Ahead::default(),
-            last_stamp: Stamp::default(),
+            stamper: Stamper::default(),
             queued: BTreeMap::new(),
             routes: BTreeMap::new(),
             heard: here.state.sessions().keys().map(|id| (*id, since)).collect(),

@@ -3,9 +3,10 @@
 use super::room::denied;
 use super::{Here, Item, Leader, Outbox};
 use crate::limits::WAITING_CHANGES_MAX;
+use crate::meta::Op;
 use crate::protocol::{Batch, encode_batch};
 use crate::session::{Command, Reply};
-use crate::types::{Errno, NodeId, Principal, SessionId};
+use crate::types::{Errno, NodeId, Principal, SessionId, Stamp};
 
 /// The leader's decision about a command that came.
 pub(in crate::node) enum Taken {
@@ -70,10 +71,7 @@ impl Leader {
 
     fn propose_entry(&mut self, here: &mut Here, out: &mut Outbox) -> Result<(), Refused> {
         let items = self.queue.take();
-        let last = self.last_stamp.max(here.state.last_stamp());
-        let stamp = here.now.real.max(last.just_after());
-        self.last_stamp = stamp;
-        let batch = Batch { stamp, items };
+        let batch = Batch { stamp: self.stamp_for(&items, here), items };
         let Some(data) = encode_batch(here.consensus.writes_by(here.state.in_force()), &batch) else {
             out.stop("a batch could not be encoded");
             return Ok(());
@@ -83,6 +81,20 @@ impl Leader {
             None => return Err(self.refused(batch.items, here.mono())),
         }
         Ok(())
+    }
+
+    /// Returns the timestamp of the next entry. It is later than the changes that mounts have made ahead of that entry.
+    fn stamp_for(&mut self, items: &[Item], here: &Here) -> Stamp {
+        let date = here.date.now();
+        for item in items {
+            if let Item::Command { command: Command { session, op: Op::Replay(replay), .. }, .. } = item
+                && replay.stamp >= date
+                && here.state.may_work_ahead(*session)
+            {
+                self.stamper.saw(replay.stamp, date);
+            }
+        }
+        self.stamper.next(date)
     }
 
     fn refused(&mut self, items: Vec<Item>, now: u64) -> Refused {

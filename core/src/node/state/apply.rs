@@ -9,7 +9,7 @@ use crate::meta::{Key, Value};
 use crate::node::load::Load;
 use crate::protocol::{Batch, decode_batch};
 use crate::session::Reply;
-use crate::types::Cred;
+use crate::types::{Cred, Stamp};
 use raft::eraftpb::Entry;
 use std::collections::BTreeSet;
 
@@ -62,14 +62,13 @@ impl State {
         }
         // Raft's own entries are empty.
         let (written_by, batch) = match entry.data.is_empty() {
-            true => (0, Batch { stamp: self.last_stamp, items: Vec::new() }),
+            true => (0, Batch { stamp: Stamp::default(), items: Vec::new() }),
             false => decode_batch(&entry.data)?,
         };
         debug_assert!(
             self.in_force.is_none_or(|version| written_by <= version),
             "an entry ahead of the version in force"
         );
-        self.last_stamp = self.last_stamp.max(batch.stamp);
         let (stamp, items) = (batch.stamp, batch.items.into_iter());
         self.applying = Some(Applying { at, written_by, stamp, items, touched: BTreeSet::new() });
         Ok(())

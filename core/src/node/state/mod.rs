@@ -44,8 +44,6 @@ pub(super) struct State {
     sessions: BTreeMap<SessionId, Session>,
     /// Index and term of the last entry applied to the view.
     applied: (u64, u64),
-    /// The newest timestamp of any applied entry.
-    last_stamp: Stamp,
     cluster: Option<ClusterId>,
     /// The version in force, once there is a cluster.
     in_force: Option<u32>,
@@ -88,7 +86,6 @@ impl State {
             shared: Shared::new(base, stored),
             sessions: BTreeMap::new(),
             applied: stored,
-            last_stamp: Stamp::default(),
             cluster: None,
             in_force: None,
             queue: VecDeque::new(),
@@ -176,8 +173,9 @@ impl State {
         self.applied
     }
 
-    pub(super) fn last_stamp(&self) -> Stamp {
-        self.last_stamp
+    /// Returns the timestamp of the entry that is being applied, if it has items left.
+    pub(super) fn current_stamp(&self) -> Option<Stamp> {
+        self.applying.as_ref().filter(|entry| entry.items.len() > 0).map(|entry| entry.stamp)
     }
 
     pub(super) fn cluster(&self) -> Option<ClusterId> {

@@ -4,7 +4,7 @@ use crate::meta::ops::*;
 use crate::meta::testing::{self, name};
 use crate::meta::{Inode, Memory, Txn, delegation};
 use crate::node::load::Load;
-use crate::protocol::{Batch, NEWEST, REFUSES_AFTER_RETURN, RETURNS_GATES, Speaks, encode_batch};
+use crate::protocol::{Batch, NEWEST, REFUSES_AFTER_RETURN, RESETS_CTIME, RETURNS_GATES, Speaks, encode_batch};
 use crate::session::Command;
 use crate::types::{ClusterId, Cred, Kind, Name, Owner, Principal, Stamp};
 use raft::eraftpb::Entry;
@@ -61,6 +61,19 @@ fn predicted(state: &State, write: Write) -> Replay {
     let known =
         Memory([(Key::Volume, volume), (Key::Inode(FILE), Value::Inode(Inode { covers: 0, ..file(state) }))].into());
     testing::predicted(&known, write, Stamp::new(2, 0))
+}
+
+#[test]
+fn a_ctime_comes_back_from_the_future_only_in_newer_versions() {
+    let mut state = delegated();
+    let replay = predicted(&state, write(0));
+    act(&mut state, HOLDER, replay);
+    act(&mut state, HOLDER, Return { dirs: Vec::new(), others: vec![FILE] });
+    for (version, ctime) in [(RESETS_CTIME - 1, 2), (RESETS_CTIME, 1)] {
+        apply(&mut state, Item::Raise(version));
+        act(&mut state, OTHER, write(0));
+        assert_eq!((file(&state).mtime.secs, file(&state).ctime.secs), (1, ctime));
+    }
 }
 
 #[test]
