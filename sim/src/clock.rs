@@ -46,3 +46,8 @@ impl Clock {
         self.wrong_ns = i128::from(rng.range(0, 7_200_000_000_000)) - 3_600_000_000_000;
     }
 }
+
+/// Returns by how much a date is ahead of the true one.
+pub(crate) fn error_in_seconds(date: Stamp, now: u64) -> i64 {
+    date.secs - EPOCH_S as i64 - (now / 1_000_000) as i64
+}

@@ -442,6 +442,11 @@ impl Computer {
         let is_old = valid == Some(Valid::default()) && shell.may_have_given_up(began, scene.now);
         let shows_nothing = is_unsent && !process.audits() || is_old && finds_directory(act, &outcome);
         let saw = if shows_nothing { Saw::Failed(Errno::ETIMEDOUT) } else { saw(act, &outcome) };
+        if let Ok(Done::Written { attr, .. }) = &outcome
+            && let Err(why) = scene.evidence.dates.check(attr.mtime, began, scene.now)
+        {
+            scene.fail(why);
+        }
         process.learn(act, &saw, outcome.ok());
         if let Some(valid) = valid {
             process.opened(act, &saw, valid);

@@ -22,6 +22,9 @@ impl Nodes {
         let now = sim.clock.read(scene.now);
         let Some(machine) = &mut sim.machine else { return };
         let outputs = machine.step(now, inputs);
+        if machine.leads() {
+            scene.evidence.dates.leader_reads(now.real, scene.now);
+        }
         self.look_at_bounds(scene, node);
         self.carry_out_all(scene, node, incarnation, outputs);
         // A busy node may be interrupted by other events before it catches up.

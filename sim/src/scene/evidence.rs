@@ -1,5 +1,6 @@
 //! The observations of nodes and programs, which must be consistent with each other.
 
+use super::dates::Dates;
 use super::journals::Journals;
 use crate::check::{Act, History, Saw};
 use baton_core::meta::Answer;
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 pub(crate) struct Evidence {
     pub(crate) history: History,
     pub(crate) journals: Journals,
+    pub(crate) dates: Dates,
     /// A look at something that this mount has just changed ahead. The next idle program of another mount takes it.
     pub(crate) news: Option<(usize, Act)>,
     /// A file whose owner changes while the answer to its lookup is late, and the act that checks the owner afterwards.

@@ -3,6 +3,7 @@
 //! The scene is shared by all nodes and mounts, and knows none of them. It has the time, the random numbers, the
 //! network, the events to come, and the records of the run.
 
+mod dates;
 mod event;
 mod evidence;
 mod future;
