@@ -258,8 +258,10 @@ fn counts(file: &Path, stop: &AtomicBool) -> u64 {
     counted
 }
 
+/// The counter keeps its size, so git notices its change only by its times.
 const GIT: &str = "set -e; n=$(($(cat n) + 1)); for i in 1 2 3; do echo $n $i > f$i-$n; done; echo $n > n; \
-                   git add -A; git -c gc.auto=0 commit -qm $n";
+                   git add -A; git -c gc.auto=0 commit -qm $n; \
+                   test $(git show HEAD:n) = $n || { git ls-files --debug n; cat n; stat n .git/index; false; }";
 const SQLITE: &str = "sqlite3 -cmd '.timeout 60000' t.db 'insert into t values(1)'";
 
 #[test]
@@ -348,8 +350,9 @@ fn every_promised_result_outlives_everything_that_goes_wrong() {
     if has_git {
         let found = sh(
             &fresh.path("git"),
-            "git fsck --strict --no-progress && git status --porcelain && git rev-list --count HEAD",
+            "git fsck --strict --no-progress && git --no-optional-locks status --porcelain && git rev-list --count HEAD",
         );
+        assert_eq!(sh(&fresh.path("git"), "cat n"), format!("{committed}\n"), "each commit has counted once");
         let traces = "git log -3 -p n; git show :n; git ls-files --debug n; od -c n; stat n .git/index";
         assert_eq!(found.trim(), committed.to_string(), "git:\n{}", sh(&fresh.path("git"), traces));
     }
