@@ -36,7 +36,11 @@ impl Lease {
             terms.date.as_nanos().abs_diff(self.terms.date.as_nanos()) > u128::from(self.terms.lasts) * 1_000;
         (self.until, self.is_asking) = (lease_end(self.asked, terms.lasts), false);
         self.terms = terms;
-        self.began = terms.date.as_nanos() - i128::from(now) * 1_000;
+        // The leader has read its date between the question and the answer. A slow answer spoils no better estimate.
+        let [earliest, latest] = [now, self.asked].map(|read| terms.date.as_nanos() - i128::from(read) * 1_000);
+        if !(earliest..=latest).contains(&self.began) {
+            self.began = earliest;
+        }
         was_over
     }
 
@@ -51,5 +55,33 @@ impl Lease {
 
     pub(super) fn next_stamp(&mut self, now: u64) -> Stamp {
         self.stamper.next(self.date(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Renews a lease with the leader's date, and returns the mount's date when the answer comes. All are milliseconds.
+    fn renewed(lease: &mut Lease, asked: u64, date: i128, came: u64) -> i128 {
+        assert!(lease.renew(asked * 1_000));
+        lease.came(Terms { date: Stamp::from_nanos(date * 1_000_000), ..Terms::default() }, came * 1_000);
+        lease.date(came * 1_000).as_nanos() / 1_000_000
+    }
+
+    #[test]
+    fn the_date_lags_only_as_much_as_the_quickest_answer() {
+        let mut lease = Lease::default();
+        assert_eq!(renewed(&mut lease, 1_000, 51_001, 1_100), 51_001);
+        assert_eq!(renewed(&mut lease, 2_000, 52_001, 2_002), 52_001);
+        assert_eq!(renewed(&mut lease, 3_000, 53_001, 3_500), 53_499);
+        assert_eq!(renewed(&mut lease, 4_000, 53_990, 4_002), 53_990, "the leader's date has fallen behind");
+    }
+
+    #[test]
+    fn a_lease_was_over_if_the_date_has_jumped_in_either_direction() {
+        let mut lease = Lease::default();
+        let came = |secs| lease.came(Terms { date: Stamp::new(secs, 0), lasts: 2_000_000, ..Terms::default() }, 0);
+        assert_eq!([100, 101, 104, 105, 20].map(came), [true, false, true, false, true]);
     }
 }
