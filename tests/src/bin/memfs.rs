@@ -4,6 +4,9 @@
 //! second. No FUSE file system can be faster, so benchmarks have this one beside them. This program is no model of
 //! anything and keeps nothing. `memfs MOUNTPOINT` serves until it is unmounted.
 //!
+//! With `--default-permissions`, the kernel checks permissions, as it does for Baton. It then asks for a directory's
+//! attributes after each change there.
+//!
 //! `memfs MOUNTPOINT HOLD` is a disk that hangs, for tests. While the file HOLD is there, reads of a node's segment
 //! files (`*.slices`) get no answer, and the kernel never keeps pages of these files. All else goes on.
 
@@ -364,14 +367,16 @@ impl Filesystem for Memfs {
 }
 
 fn main() -> ExitCode {
-    let mut words = std::env::args_os().skip(1);
+    let mut words = std::env::args_os().skip(1).peekable();
+    let checks = words.next_if_eq("--default-permissions").map(|_| MountOption::DefaultPermissions);
     let Some(mountpoint) = words.next() else {
-        eprintln!("usage: memfs MOUNTPOINT [HOLD]");
+        eprintln!("usage: memfs [--default-permissions] MOUNTPOINT [HOLD]");
         return ExitCode::from(2);
     };
     let memfs = Memfs { state: Mutex::new(State::new()), hold: words.next().map(PathBuf::from) };
     let mut config = Config::default();
     config.mount_options = vec![MountOption::FSName("memfs".into()), MountOption::NoAtime];
+    config.mount_options.extend(checks);
     match fuser::mount(memfs, mountpoint, &config) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
