@@ -23,7 +23,6 @@ impl MountMachine {
     pub(super) fn change(&mut self, id: CallId) {
         let (now, Some(running)) = (self.now, self.calls.get(id)) else { return };
         let (cred, has_command) = (running.cred.clone(), running.command().is_some());
-        let writes_back = running.call.writes_mapped().is_some();
         let Some(op) = running.change() else { return self.put(id) };
         if self.delegations.are_off() {
             return if has_command { self.journal.push(id, cred, op) } else { self.put(id) };
@@ -35,7 +34,7 @@ impl MountMachine {
             return self.finish(id, Err(Errno::EIO));
         }
         let used = self.delegations.used_by(&op, &self.copies);
-        if !self.may_change(&op, writes_back, &used) {
+        if !self.may_change(id, &op, &used) {
             return self.park(id);
         }
         match self.delegations.predict((self.session.id(), &cred), &op, &self.handles, now) {
@@ -90,8 +89,8 @@ impl MountMachine {
         self.calls.parked.insert(id);
     }
 
-    /// Whether an operation may change the delegated ones among these objects now.
-    fn may_change(&mut self, op: &Op, writes_back: bool, used: &[Ino]) -> bool {
+    /// Whether the operation of a call may change the delegated ones among these objects now.
+    fn may_change(&mut self, id: CallId, op: &Op, used: &[Ino]) -> bool {
         let Delegations { records, handover, .. } = &self.delegations;
         if used.iter().any(|ino| records.is_busy(*ino) || handover.holds_up_changes(*ino, self.now)) {
             return false;
@@ -107,7 +106,7 @@ impl MountMachine {
                 return false;
             }
         }
-        self.with_kernel(|kernel, mount| held.iter().all(|ino| kernel.lets_change(op, writes_back, *ino, mount)))
+        self.with_kernel(|kernel, mount| held.iter().all(|ino| kernel.lets_change(id, op, *ino, mount)))
     }
 
     fn change_ahead(&mut self, id: CallId, cred: Cred, Change { answer, replay, records }: Change, mut used: Vec<Ino>) {
@@ -115,7 +114,7 @@ impl MountMachine {
         used.retain(|ino| replay.op.source() != Some(*ino));
         used.extend(replay.made);
         self.delegations.changed(&replay, records, self.now);
-        self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay.op, &used, mount));
+        self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay, &used, mount));
         replay.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));
         replay.made.into_iter().for_each(|made| self.cover_object(made));
         self.journal.record(cred, replay, used.into_iter(), self.now);

@@ -4,8 +4,8 @@
 //! second. No FUSE file system can be faster, so benchmarks have this one beside them. This program is no model of
 //! anything and keeps nothing. `memfs MOUNTPOINT` serves until it is unmounted.
 //!
-//! With `--default-permissions`, the kernel checks permissions, as it does for Baton. It then asks for a directory's
-//! attributes after each change there.
+//! With `--default-permissions`, the kernel checks permissions, as it does for Baton. Older kernels then ask for a
+//! directory's attributes after each change there.
 //!
 //! `memfs MOUNTPOINT HOLD` is a disk that hangs, for tests. While the file HOLD is there, reads of a node's segment
 //! files (`*.slices`) get no answer, and the kernel never keeps pages of these files. All else goes on.

@@ -40,6 +40,25 @@ impl Kernel {
         if let Ok(End::Done(done)) = outcome {
             self.locations.learn(&running.call, done);
         }
+        let valid = self.validity(running, outcome, mount);
+        if let (Ok(End::Done(Done::Answer(answer))), 1..) = (outcome, valid.attr) {
+            self.show_directories(answer, running);
+        }
+        valid
+    }
+
+    fn show_directories(&mut self, answer: &Answer, running: &Running) {
+        match answer {
+            Answer::Attr(attr) if attr.kind == Kind::Directory => self.parents.shown(attr.ino, running.thread),
+            Answer::Listing { entries, .. } => {
+                let dirs = entries.iter().filter(|entry| entry.kind == Kind::Directory);
+                dirs.for_each(|dir| self.parents.shown(dir.ino, running.thread));
+            }
+            _ => {}
+        }
+    }
+
+    fn validity(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
         let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running, mount));
         let is_under_copies = running.under_copies && mount.copies.lease.is_valid(mount.now);
         if !is_under_copies || has_other_owner && running.call.finds_names() {

@@ -6,6 +6,8 @@
 
 use super::{Context, Kernel, Programs};
 use crate::meta::Op;
+use crate::meta::ops::Replay;
+use crate::mount::call::{CallId, Running};
 use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::types::{Ino, Object};
@@ -19,9 +21,10 @@ pub(crate) enum Keeps {
 }
 
 impl Kernel {
-    /// Has the kernel forget what an operation changes of a delegated object. Returns whether that is done.
-    /// `writes_back` says that the operation writes a mapped page.
-    pub(crate) fn lets_change(&mut self, op: &Op, writes_back: bool, ino: Ino, mount: &mut Context<'_>) -> bool {
+    /// Has the kernel forget what the operation of a call changes of a delegated object. Returns whether that is done.
+    pub(crate) fn lets_change(&mut self, id: CallId, op: &Op, ino: Ino, mount: &mut Context<'_>) -> bool {
+        let Some(Running { call, thread, .. }) = mount.programs.calls.get(id) else { return false };
+        let writes_back = call.writes_mapped().is_some();
         // The operation only reads this file.
         if op.source() == Some(ino) && op.changes_bytes_of() != Some(ino) {
             return true;
@@ -36,13 +39,21 @@ impl Kernel {
             }
             return !self.leaving.contains_key(&whole);
         }
-        let mut is_known = self.leaving.contains_key(&whole);
+        let is_parent = call.changes_names_in(ino);
+        let forgets_by_itself = is_parent && self.parents.is_settled_for(ino, *thread);
+        let mut needs_notice = self.leaving.contains_key(&whole);
         if let Some(known) = mount.copies.cache.get_mut(&whole).map(|held| &mut held.times) {
-            is_known |= !known.are_over(mount.now);
-            (known.until, known.sure_until) = (0, 0);
+            if !forgets_by_itself {
+                needs_notice |= !known.are_over(mount.now);
+                known.until = 0;
+            }
+            known.sure_until = 0;
         }
-        if is_known {
+        if needs_notice {
             mount.out.push(Output::ForgetAtOnce(ino));
+        }
+        if is_parent {
+            self.parents.settle(ino);
         }
         if changes_bytes && mount.copies.cache.remove(&whole).is_some_and(|held| held.origin != Origin::Own) {
             mount.copies.give_back(vec![whole], mount.out);
@@ -67,8 +78,11 @@ impl Kernel {
     }
 
     /// Notes that the mount has made a change of these objects by itself.
-    pub(crate) fn changed_ahead(&mut self, op: &Op, inos: &[Ino], mount: &mut Context<'_>) {
-        self.names_changed(op, mount);
+    pub(crate) fn changed_ahead(&mut self, replay: &Replay, inos: &[Ino], mount: &mut Context<'_>) {
+        self.names_changed(&replay.op, mount);
+        if let (Op::Mkdir(_), Some(made)) = (&*replay.op, replay.made) {
+            self.parents.settle(made);
+        }
         self.changed.extend(inos.iter().map(|ino| (*ino, mount.now)));
     }
 

@@ -17,7 +17,7 @@
 //! The kernel checks permissions by itself (`default_permissions`). [`owners`] says what follows from that for names,
 //! and [`own`] what becomes of copies when this mount itself changes something. [`answers`] says what the kernel learns
 //! with each answer, and [`listings`] with a listing. [`lookups`] has the answers that are on their way, [`pages`] the
-//! bytes that the kernel has, and [`locations`] the directories.
+//! bytes that the kernel has, [`locations`] the directories, and [`parents`] those whose names change.
 //!
 //! Invariant: the kernel's times end before the lease, and an object is returned only when they are over, or the kernel
 //! let go of it.
@@ -33,6 +33,7 @@ mod lookups;
 mod own;
 mod owners;
 mod pages;
+mod parents;
 mod parts;
 
 pub(super) use context::{Context, Programs};
@@ -51,6 +52,7 @@ use locations::Locations;
 use lookups::Lookups;
 use owners::Owners;
 use pages::Pages as KernelPages;
+use parents::Parents;
 use std::collections::BTreeMap;
 
 /// The time between two sweeps, as a rule and while the cache is nearly full.
@@ -70,6 +72,7 @@ pub(super) struct Kernel {
     listings: Listings,
     lookups: Lookups,
     owners: Owners,
+    parents: Parents,
     /// The objects that this mount itself changed a moment ago, and when the last reply came.
     changed: BTreeMap<Ino, u64>,
     /// The objects that a command under way changes although its call has timed out, each with the last such call.

@@ -90,6 +90,21 @@ impl Script {
         s
     }
 
+    /// Shows the directory to some threads, and has another or the same one make a name there. Returns whether the
+    /// kernel gets a notice.
+    fn notifies_of_mkdir(&mut self, shown_to: &[Option<u32>], by: Option<u32>) -> bool {
+        for thread in shown_to {
+            self.thread = thread.map(Thread);
+            self.call(Call::Ask(GetAttr { ino: DIR }.into()));
+        }
+        self.out.clear();
+        self.thread = by.map(Thread);
+        let name = super::copies::name(&self.calls.to_string());
+        let mkdir = self.call(Call::Do(Mkdir { dir: DIR, name, mode: 0o777 }.into()));
+        assert!(self.out.iter().any(|output| matches!(output, Output::Ahead(call) if *call == mkdir)));
+        self.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(DIR)))
+    }
+
     /// Whether a write to the orphan ends at once.
     fn writes_ahead(&mut self) -> bool {
         let data = Bytes::from_static(b"bytes");
@@ -131,6 +146,25 @@ fn the_kernel_keeps_no_name_of_a_leaving_directory() {
     assert!(is_kept(&mut s));
     s.says(ToMount::Reclaim(vec![DIR]));
     assert!(!is_kept(&mut s));
+}
+
+#[test]
+fn a_change_of_names_needs_a_notice_only_if_an_answer_about_the_directory_may_be_on_its_way() {
+    let (mut s, one, other) = (Script::knowing_the_directory(false), Some(1), Some(2));
+    assert!(s.notifies_of_mkdir(&[one], one), "an unknown thread has asked before");
+    assert!(!s.notifies_of_mkdir(&[one, one], one));
+    assert!(!s.notifies_of_mkdir(&[], other));
+    assert!(s.notifies_of_mkdir(&[other], one));
+    assert!(s.notifies_of_mkdir(&[other, one], one));
+    assert!(s.notifies_of_mkdir(&[None], None));
+}
+
+#[test]
+fn a_recall_takes_the_mode_that_the_kernel_has_kept_through_a_change_of_names() {
+    let mut s = Script::knowing_the_directory(false);
+    assert_eq!([(); 2].map(|()| s.notifies_of_mkdir(&[Some(1)], Some(1))), [true, false]);
+    s.says(ToMount::Recall(vec![Object::Whole(DIR)]));
+    assert!(s.out.iter().any(|output| matches!(output, Output::Forget(Forget::Attr(DIR)))));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Programs that look at many files ask few questions, and see nothing old.
 
-use super::TRIES_FOR;
 use super::ahead::{held_file, is_delegated, mount};
+use super::{TRIES_FOR, is_linux_at_least};
 use baton_tests::harness::load::Stops;
 use baton_tests::harness::{
     Cluster, Delay, Mount, Narrow, Place, Up, eventually, eventually_ok, folder, number_from_env, sh, sized,
@@ -47,8 +47,7 @@ fn the_kernel_keeps_the_entries_of_a_listing_until_they_change() {
 
 #[test]
 fn the_kernel_keeps_listed_directories_until_they_change() {
-    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
-    if release.split('.').map_while(|number| number.parse::<u32>().ok()).lt([6, 2]) {
+    if !is_linux_at_least([6, 2]) {
         return eprintln!("SKIPPED: Linux before 6.2 keeps no listed directories");
     }
     let cluster = Cluster::start();

@@ -10,6 +10,7 @@ mod holders;
 mod locks;
 mod mappings;
 mod moves;
+mod parents;
 mod posix_suites;
 mod programs;
 mod recovery;
@@ -19,3 +20,8 @@ use std::time::Duration;
 
 /// On a busy machine a lease may run out or a token come late, and then a mount asks. So tests try again, for this long.
 const TRIES_FOR: Duration = Duration::from_secs(60);
+
+fn is_linux_at_least(version: [u32; 2]) -> bool {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    release.split(['.', '-']).map_while(|number| number.parse::<u32>().ok()).ge(version)
+}
