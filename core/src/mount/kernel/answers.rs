@@ -47,6 +47,7 @@ impl Kernel {
         valid
     }
 
+    /// Notes the directories whose attributes are on their way to the calling thread.
     fn show_directories(&mut self, answer: &Answer, running: &Running) {
         match answer {
             Answer::Attr(attr) if attr.kind == Kind::Directory => self.parents.shown(attr.ino, running.thread),
@@ -58,6 +59,7 @@ impl Kernel {
         }
     }
 
+    /// Returns for how long the kernel may keep an outcome, and notes that time with the copies.
     fn validity(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
         let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running, mount));
         let is_under_copies = running.under_copies && mount.copies.lease.is_valid(mount.now);
