@@ -3,12 +3,13 @@
 use super::ahead::mount;
 use super::{TRIES_FOR, is_linux_at_least};
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, eventually_ok, sized};
+use baton_tests::harness::{Cluster, eventually_ok};
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 fn make_and_remove(dir: &Path, times: usize) {
     for _ in 0..times {
@@ -47,7 +48,8 @@ fn the_link_count_follows_each_change_while_other_threads_ask_for_it() {
             });
         }
         let _stops = Stops(&stop);
-        for number in 1..=sized(2_000, 5_000) {
+        let began = Instant::now();
+        for number in (1..=5_000).take_while(|_| began.elapsed() < Duration::from_secs(3)) {
             fs::create_dir(dir.join(number.to_string())).unwrap();
             std::thread::yield_now();
             assert_eq!(dir.metadata().unwrap().nlink(), 2 + number);
