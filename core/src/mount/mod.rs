@@ -25,8 +25,8 @@
 //! happen next. A part may use those to its left:
 //!
 //! ```text
-//!   call, told, io, records, layouts, overlay <- under_way, handles, session <- locks, patience, copies, journal
-//!                                             <- kernel, delegations, ahead, read_ahead <- MountMachine
+//!   call, told, io, date, records, layouts, overlay <- under_way, handles, session <- locks, patience, copies, journal
+//!                                                   <- kernel, delegations, ahead, read_ahead <- MountMachine
 //! ```
 //! Invariants:
 //! * commands are numbered without gaps, and each is sent until it is answered; a reply is taken once;
@@ -37,6 +37,7 @@ mod allocation;
 mod call;
 mod changes;
 mod copies;
+mod date;
 mod delegations;
 mod handles;
 mod io;
@@ -426,7 +427,7 @@ impl MountMachine {
                 let latest = if self.delegations.records.is_empty() { u64::MAX } else { self.delegations.lease.until };
                 self.copies.lease.came(sent, lasts, latest, now);
                 self.delegations.are_offered |= delegates;
-                self.copies.lease.is_now(date, now);
+                self.copies.lease.date.came(date, sent, now);
             }
             ToMount::Recall(objects) => self.with_kernel(|kernel, mount| kernel.recalled(objects, mount)),
             ToMount::Again => self.session.asked_again(now, &mut self.out),

@@ -1,8 +1,9 @@
 use super::Stamp;
+use crate::limits::DELEGATION_LEASE_US;
 
 /// The most by which a mount's and the leader's idea of the date differ, unless a clock was set: the length of a
 /// delegation's lease, and a second.
-const LAG_MAX_NS: i128 = 3_000_000_000;
+const LAG_MAX_NS: i128 = (DELEGATION_LEASE_US as i128 + 1_000_000) * 1_000;
 
 /// Gives each change a later timestamp than the changes before it, also if others have stamped those by a date that is
 /// slightly ahead. The leader has one, and so has each mount.

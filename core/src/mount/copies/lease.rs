@@ -1,6 +1,6 @@
 //! The lease under which the mount may use its copies, and its renewal.
 
-use crate::types::Stamp;
+use crate::mount::date::Date;
 
 /// The lease is renewed this often while there are copies, or were not long ago.
 const RENEW_US: u64 = 150_000;
@@ -27,8 +27,7 @@ pub(crate) struct Lease {
     renewed: u64,
     active_since: u64,
     active_until: u64,
-    /// The date on the node's clock when this mount's clock showed 0, in nanoseconds.
-    began: i128,
+    pub(crate) date: Date,
 }
 
 impl Lease {
@@ -60,16 +59,6 @@ impl Lease {
         if sent <= now {
             self.until = self.until.max(lease_end(sent, lasts).min(latest)).max(1);
         }
-    }
-
-    /// Notes the date on the node's clock.
-    pub(crate) fn is_now(&mut self, date: Stamp, now: u64) {
-        self.began = date.as_nanos() - i128::from(now) * 1_000;
-    }
-
-    /// Returns the time on this mount's clock when the node's clock showed a date.
-    pub(crate) fn time_of(&self, date: Stamp) -> i128 {
-        (date.as_nanos() - self.began) / 1_000
     }
 
     pub(super) fn end(&mut self) {

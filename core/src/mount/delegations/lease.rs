@@ -2,6 +2,7 @@
 
 use crate::meta::Terms;
 use crate::mount::copies::lease_end;
+use crate::mount::date::Date;
 use crate::types::{Stamp, Stamper};
 
 /// The interval between renewals, and the time after which an unanswered one is replaced.
@@ -14,8 +15,7 @@ pub(crate) struct Lease {
     pub(crate) terms: Terms,
     asked: u64,
     is_asking: bool,
-    /// The cluster's date when this mount's clock showed 0, in nanoseconds.
-    began: i128,
+    date: Date,
     stamper: Stamper,
 }
 
@@ -36,47 +36,23 @@ impl Lease {
             terms.date.as_nanos().abs_diff(self.terms.date.as_nanos()) > u128::from(self.terms.lasts) * 1_000;
         (self.until, self.is_asking) = (lease_end(self.asked, terms.lasts), false);
         self.terms = terms;
-        // The leader has read its date between the question and the answer. A slow answer spoils no better estimate.
-        let [earliest, latest] = [now, self.asked].map(|read| terms.date.as_nanos() - i128::from(read) * 1_000);
-        if !(earliest..=latest).contains(&self.began) {
-            self.began = earliest;
-        }
+        self.date.came(terms.date, self.asked, now);
         was_over
-    }
-
-    fn date(&self, now: u64) -> Stamp {
-        Stamp::from_nanos(self.began + i128::from(now) * 1_000)
     }
 
     /// Notes a timestamp that a program has seen. Its later changes get later ones, as `make` expects.
     pub(crate) fn saw(&mut self, stamp: Stamp, now: u64) {
-        self.stamper.saw(stamp, self.date(now));
+        self.stamper.saw(stamp, self.date.at(now));
     }
 
     pub(super) fn next_stamp(&mut self, now: u64) -> Stamp {
-        self.stamper.next(self.date(now))
+        self.stamper.next(self.date.at(now))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Renews a lease with the leader's date, and returns the mount's date when the answer comes. All are milliseconds.
-    fn renewed(lease: &mut Lease, asked: u64, date: i128, came: u64) -> i128 {
-        assert!(lease.renew(asked * 1_000));
-        lease.came(Terms { date: Stamp::from_nanos(date * 1_000_000), ..Terms::default() }, came * 1_000);
-        lease.date(came * 1_000).as_nanos() / 1_000_000
-    }
-
-    #[test]
-    fn the_date_lags_only_as_much_as_the_quickest_answer() {
-        let mut lease = Lease::default();
-        assert_eq!(renewed(&mut lease, 1_000, 51_001, 1_100), 51_001);
-        assert_eq!(renewed(&mut lease, 2_000, 52_001, 2_002), 52_001);
-        assert_eq!(renewed(&mut lease, 3_000, 53_001, 3_500), 53_499);
-        assert_eq!(renewed(&mut lease, 4_000, 53_990, 4_002), 53_990, "the leader's date has fallen behind");
-    }
 
     #[test]
     fn a_lease_was_over_if_the_date_has_jumped_in_either_direction() {

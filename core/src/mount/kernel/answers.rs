@@ -125,7 +125,7 @@ impl Kernel {
     /// program reads the last page of such a file from the kernel's cache, and another one finds the new size before the
     /// first gets the processor again, the first reads zeros in place of what was appended.
     fn pages_of(&self, attr: &Attr, mount: &mut Context<'_>) -> Pages {
-        let changed = mount.copies.lease.time_of(attr.ctime);
+        let changed = mount.copies.lease.date.time_of(attr.ctime);
         let is_recent = (i128::from(mount.now) - changed).abs() < i128::from(QUIET_US);
         let changed_here = self.changed.get(&attr.ino).is_some_and(|at| changed <= i128::from(at + CLOCKS_DIFFER_US));
         if is_recent && !changed_here {
