@@ -1,6 +1,6 @@
 //! A wall clock that the test sets for one process, by a library that is loaded before the system's own.
 
-use super::{Process, folder};
+use super::{Process, folder, skip};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -18,7 +18,7 @@ impl FalseClock {
         let places = std::fs::read_dir("/usr/lib").ok()?.flatten().map(|entry| entry.path());
         let library = places.map(|place| place.join("faketime/libfaketimeMT.so.1")).find(|library| library.is_file());
         if library.is_none() {
-            eprintln!("SKIPPED: faketime is not installed, so no clock jumps");
+            skip("faketime is not installed, so no clock jumps");
         }
         let clock = FalseClock { library: library?, offset: folder("clock").join("offset") };
         clock.is_off_by(0);
