@@ -34,10 +34,11 @@ impl MountMachine {
             return self.finish(id, Err(Errno::EIO));
         }
         let used = self.delegations.used_by(&op, &self.copies);
-        if !self.may_change(id, &op, &used) {
+        let outcome = self.delegations.predict((self.session.id(), &cred), &op, &self.handles, now);
+        if !self.may_change(id, &op, &used, &outcome) {
             return self.park(id);
         }
-        match self.delegations.predict((self.session.id(), &cred), &op, &self.handles, now) {
+        match outcome {
             Outcome::Change(_) if self.journal.is_full() => self.park(id),
             Outcome::Change(change) => {
                 if let Some(request) = self.delegations.ask_ahead_of(&op, &self.copies, now) {
@@ -90,7 +91,7 @@ impl MountMachine {
     }
 
     /// Whether the operation of a call may change the delegated ones among these objects now.
-    fn may_change(&mut self, id: CallId, op: &Op, used: &[Ino]) -> bool {
+    fn may_change(&mut self, id: CallId, op: &Op, used: &[Ino], outcome: &Outcome) -> bool {
         let Delegations { records, handover, .. } = &self.delegations;
         if used.iter().any(|ino| records.is_busy(*ino) || handover.holds_up_changes(*ino, self.now)) {
             return false;
@@ -106,7 +107,11 @@ impl MountMachine {
                 return false;
             }
         }
-        self.with_kernel(|kernel, mount| held.iter().all(|ino| kernel.lets_change(id, op, *ino, mount)))
+        let is_decided = !matches!(outcome, Outcome::Unknown);
+        self.with_kernel(|kernel, mount| {
+            let Some(running) = mount.programs.calls.get(id) else { return false };
+            held.iter().all(|ino| kernel.lets_change(running, op, is_decided, *ino, mount))
+        })
     }
 
     fn change_ahead(&mut self, id: CallId, cred: Cred, Change { answer, replay, records }: Change, mut used: Vec<Ino>) {

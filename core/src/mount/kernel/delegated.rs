@@ -7,7 +7,7 @@
 use super::{Context, Kernel, Programs};
 use crate::meta::Op;
 use crate::meta::ops::Replay;
-use crate::mount::call::{CallId, Running};
+use crate::mount::call::Running;
 use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::types::{Ino, Object};
@@ -22,8 +22,15 @@ pub(crate) enum Keeps {
 
 impl Kernel {
     /// Has the kernel forget what the operation of a call changes of a delegated object. Returns whether that is done.
-    pub(crate) fn lets_change(&mut self, id: CallId, op: &Op, ino: Ino, mount: &mut Context<'_>) -> bool {
-        let Some(Running { call, thread, .. }) = mount.programs.calls.get(id) else { return false };
+    /// Only a change that `is_decided` by the mount is sure to get its reply: any other one may time out.
+    pub(crate) fn lets_change(
+        &mut self,
+        Running { call, thread, .. }: &Running,
+        op: &Op,
+        is_decided: bool,
+        ino: Ino,
+        mount: &mut Context<'_>,
+    ) -> bool {
         let writes_back = call.writes_mapped().is_some();
         // The operation only reads this file.
         if op.source() == Some(ino) && op.changes_bytes_of() != Some(ino) {
@@ -40,7 +47,7 @@ impl Kernel {
             return !self.leaving.contains_key(&whole);
         }
         let is_parent = call.changes_names_in(ino);
-        let forgets_by_itself = is_parent && self.parents.is_settled_for(ino, *thread);
+        let forgets_by_itself = is_decided && is_parent && self.parents.is_settled_for(ino, *thread);
         let mut needs_notice = self.leaving.contains_key(&whole);
         if let Some(known) = mount.copies.cache.get_mut(&whole).map(|held| &mut held.times) {
             if !forgets_by_itself {

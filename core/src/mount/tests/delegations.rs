@@ -1,7 +1,7 @@
 //! Conversations in which a node gives a mount that works ahead an unusual reply.
 
 use super::*;
-use crate::meta::ops::{Create, GetAttr, Lookup, LookupName, Mkdir, Return, SetAttr, Unlink};
+use crate::meta::ops::{Create, GetAttr, Link, Lookup, LookupName, Mkdir, Return, SetAttr, Unlink};
 use crate::meta::{Key, Terms, Value};
 use crate::types::Object;
 
@@ -157,6 +157,16 @@ fn a_change_of_names_needs_a_notice_only_if_an_answer_about_the_directory_may_be
     assert!(s.notifies_of_mkdir(&[other], one));
     assert!(s.notifies_of_mkdir(&[other, one], one));
     assert!(s.notifies_of_mkdir(&[None], None));
+}
+
+/// The change may time out, and be applied later.
+#[test]
+fn a_forwarded_change_of_names_needs_a_notice_even_without_a_stream() {
+    let mut s = Script::knowing_the_directory(false);
+    assert_eq!([(); 2].map(|()| s.notifies_of_mkdir(&[Some(1)], Some(1))), [true, false]);
+    s.give(Input::Unlinked);
+    s.call(Call::Do(Link { ino: Ino(7), dir: DIR, name: Name::first() }.into()));
+    assert!(s.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(DIR))));
 }
 
 #[test]
