@@ -90,8 +90,8 @@ impl Fact {
 
 impl Query {
     /// Returns the object that this query is about, if copies can protect the answer. Copies cannot protect the bytes
-    /// of files (slices move without notice), or facts that are true only for a moment. Lists of extended attributes
-    /// get no copies either.
+    /// of files (slices move without notice), or facts that are true only for a moment. A list of extended attributes
+    /// gets no copy, but the inode shows whether it is empty.
     pub fn about(&self) -> Option<Object> {
         match self {
             Query::Lookup(Lookup { dir, name: LookupName::Name(name) }) => Some(Object::Entry(*dir, name.clone())),
@@ -100,7 +100,8 @@ impl Query {
             Query::ReadDir(op) => Some(Object::Whole(op.ino)),
             Query::Open(op) => Some(Object::Whole(op.ino)),
             Query::GetXattr(op) => Some(Object::Whole(op.ino)),
-            Query::Lookup(_) | Query::ReadLayout(_) | Query::Seek(_) | Query::ListXattr(_) => None,
+            Query::ListXattr(op) => Some(Object::Whole(op.ino)),
+            Query::Lookup(_) | Query::ReadLayout(_) | Query::Seek(_) => None,
             Query::GetTerms(_) => None,
             Query::GetStatFs(_) | Query::GetLock(_) | Query::AwaitsLock(_) | Query::ListRules(_) => None,
         }
@@ -112,7 +113,6 @@ impl Query {
             Query::Lookup(op) => Some(op.dir),
             Query::ReadLayout(op) => Some(op.ino),
             Query::Seek(op) => Some(op.ino),
-            Query::ListXattr(op) => Some(op.ino),
             query => Some(query.about()?.ino()),
         }
     }

@@ -102,6 +102,9 @@ pub enum Act {
         ino: Ino,
         id: WriteId,
     },
+    ListXattr {
+        ino: Ino,
+    },
     GetXattr {
         ino: Ino,
     },
@@ -167,6 +170,7 @@ pub enum Saw {
     Size(u64),
     Copied(u64),
     Xattr(Option<WriteId>),
+    HasXattr(bool),
     Mode(u16),
     Owner(Ino, u32),
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 enum What {
     Set(WriteId),
     Get(Option<WriteId>),
+    IsListed(bool),
 }
 
 struct Register;
@@ -26,11 +27,12 @@ impl Model for Register {
         match what {
             What::Set(id) => Some(Some(*id)),
             What::Get(seen) => (seen == state).then_some(*state),
+            What::IsListed(seen) => (*seen == state.is_some()).then_some(*state),
         }
     }
 
     fn is_read(&self, what: &What) -> bool {
-        matches!(what, What::Get(_))
+        !matches!(what, What::Set(_))
     }
 }
 
@@ -45,6 +47,7 @@ pub(super) fn check(history: &History) -> Result<u64, String> {
             (Act::SetXattr { .. }, Saw::Failed(_)) => continue,
             (Act::SetXattr { ino, id }, _) => (*ino, What::Set(*id)),
             (Act::GetXattr { ino }, Saw::Xattr(seen)) => (*ino, What::Get(*seen)),
+            (Act::ListXattr { ino }, Saw::HasXattr(seen)) => (*ino, What::IsListed(*seen)),
             _ => continue,
         };
         by_file.entry(ino).or_default().push(Call { began: record.began, ended: record.ended, what });

@@ -118,6 +118,7 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, process: &Process) -> C
             let value = Bytes::copy_from_slice(&id.to_le_bytes());
             op(SetXattr { ino, name: xattr(), value, how: XattrHow::Either }.into())
         }
+        Act::ListXattr { ino } => ask(ListXattr { ino }.into()),
         Act::GetXattr { ino } => ask(GetXattr { ino, name: xattr() }.into()),
         Act::Stat { ino } | Act::Mode { ino } => ask(GetAttr { ino }.into()),
         Act::Chmod { ino, mode } => op(SetAttr { ino, mode: Some(mode), ..SET_NOTHING }.into()),
@@ -173,6 +174,7 @@ pub(crate) fn saw(act: &Act, outcome: &Result<Done, Errno>) -> Saw {
                 Saw::Listing(entries.iter().map(|e| (name_id(&e.name), e.ino)).collect())
             }
             Answer::Copied(len) => Saw::Copied(*len),
+            Answer::XattrNames(names) => Saw::HasXattr(!names.is_empty()),
             Answer::Xattr(value) => Saw::Xattr(<[u8; 8]>::try_from(&value[..]).ok().map(WriteId::from_le_bytes)),
             _ => Saw::Done,
         },

@@ -159,7 +159,8 @@ impl Process {
             // Repeated queries lead to copies.
             (110..=119, _, _, _) => self.again(rng, Act::Lookup { dir, name }),
             (120..=126, _, Some(ino), _) => self.again(rng, Act::Stat { ino }),
-            (127..=131, _, Some(ino), _) => self.again(rng, Act::GetXattr { ino }),
+            (127, _, Some(ino), _) => self.again(rng, Act::ListXattr { ino }),
+            (128..=131, _, Some(ino), _) => self.again(rng, Act::GetXattr { ino }),
             (132..=139, _, _, _) => self.again(rng, Act::List { dir }),
             (140..=141, _, _, _) => (Act::Chmod { ino: some, mode: 0o600 | rng.below(64) as u16 }, None),
             (142..=147, _, _, _) => {

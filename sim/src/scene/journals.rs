@@ -116,7 +116,7 @@ impl Journals {
 fn only_looks(record: &Record) -> bool {
     match record.act {
         Act::Lookup { .. } | Act::List { .. } | Act::Read { .. } | Act::Stat { .. } => true,
-        Act::GetXattr { .. } | Act::Mode { .. } | Act::Owner { .. } => true,
+        Act::GetXattr { .. } | Act::ListXattr { .. } | Act::Mode { .. } | Act::Owner { .. } => true,
         Act::Lock { .. } => false,
         _ => matches!(record.saw, Saw::Failed(_)),
     }
