@@ -2,7 +2,8 @@
 //!
 //! **Tokens.** A command is admitted when it holds the tokens of all objects that it touches, exclusively, and keeps
 //! them until this node has applied it. On every node, commands take tokens in the order of the inode numbers, so that
-//! they never wait for each other in a circle.
+//! they never wait for each other in a circle. A request for many delegations has its later tokens come meanwhile,
+//! without holding them.
 //!
 //! **Names** are changed by one command at a time, because the objects that a command touches depend on what its names
 //! refer to. If a command had to wait for tokens, its names may refer to other objects by then, so they are looked up
@@ -264,6 +265,11 @@ impl Gate {
             let has = if waiting.wants { self.tokens.take(ino) } else { self.tokens.want(ino, here.mono()) };
             waiting.wants = !has;
             if !has {
+                if at_once && waiting.command.op.delegates().is_some() {
+                    for later in &waiting.tokens[waiting.has + 1..] {
+                        self.tokens.summon(*later, here.mono());
+                    }
+                }
                 return false;
             }
             waiting.has += 1;

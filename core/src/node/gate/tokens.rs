@@ -277,6 +277,17 @@ impl Tokens {
         }
     }
 
+    /// Has a token come here exclusively, without a use that would keep it. Returns whether it is here already.
+    pub(super) fn summon(&mut self, ino: Ino, now: u64) -> bool {
+        let is_here = self.want(ino, now);
+        if is_here {
+            self.end_use(ino);
+        } else {
+            *self.unwanted.entry(ino).or_default() += 1;
+        }
+        is_here
+    }
+
     /// Has the tokens of these objects come to the root once, so that they leave with an index of at least `stamp`.
     /// Returns the objects whose tokens are not here yet.
     pub(super) fn fetch(&mut self, inos: &Numbers, stamp: u64, now: u64) -> Vec<Ino> {
@@ -284,15 +295,8 @@ impl Tokens {
         let known = inos.ranges().flat_map(|range| {
             self.vertex.known_from(Ino(range.start)).map(|(ino, _)| ino).take_while(move |ino| ino.0 < range.end)
         });
-        let mut away = Vec::new();
-        for ino in Vec::from_iter(known) {
-            if self.want(ino, now) {
-                self.end_use(ino);
-            } else {
-                *self.unwanted.entry(ino).or_default() += 1;
-                away.push(ino);
-            }
-        }
+        let mut away = Vec::from_iter(known);
+        away.retain(|ino| !self.summon(*ino, now));
         away
     }
 
