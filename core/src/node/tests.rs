@@ -5,6 +5,7 @@ mod breaks;
 mod copies;
 mod crowding;
 mod dates;
+mod delegations;
 mod disks;
 mod fairness;
 mod freezing;

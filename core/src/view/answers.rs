@@ -42,9 +42,6 @@ impl<'v> Asking<'v> {
     /// Returns the answer and its facts, or `None` if the answer also rests on something that tokens and copies do not
     /// protect.
     pub(crate) fn with_all_facts(self, cred: &Cred, query: &Query, keys: &mut usize) -> Option<(Reply, Vec<Fact>)> {
-        if self.view.delegations.holder(query.subject()?).is_some() {
-            return None;
-        }
         let recording = Recording::new(&self);
         let reply = self.answer_from(&recording, cred, query, keys).ok()?;
         recording.is_all_of_objects().then(|| (reply, recording.facts(query)))

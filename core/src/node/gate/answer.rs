@@ -50,8 +50,7 @@ impl Gate {
         let Charged { cred, query, .. } = &question;
         // Only the leader refuses, because the state here may lag.
         let caller = here.state.asker(here.principal(conn), cred, query, &mut out.load).map_err(|_| None);
-        let keep = wants != Wants::Answer;
-        match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, query, keep), draft, here, out)) {
+        match caller.and_then(|caller| self.answer_what_is_held(conn, (&caller, query, wants), draft, here, out)) {
             Ok((reply, facts)) => out.tell(conn, ToMount::Answer { id, reply, facts }),
             Err(Some(draft)) if self.waits(query, &draft, until, here) => {
                 self.questions.drafted.push(Drafted { conn, id, wants, question, draft, until });

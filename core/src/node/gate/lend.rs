@@ -14,7 +14,7 @@
 //! for copies that other nodes gave out: their leases are over. Only a node that leads again must wait for the end of
 //! the leases that it gave out itself ([`Admission::closed_until`](super::admission::Admission)).
 
-use super::questions::Draft;
+use super::questions::{Draft, Wants};
 use super::{Answered, CopyUse, Gate, Here, Outbox, Tokens};
 use crate::meta::{Fact, Fault, Key, Query, Record, Store, Value};
 use crate::node::io::Conn;
@@ -25,28 +25,39 @@ use std::collections::BTreeSet;
 
 impl Gate {
     /// Answers a question on a node that does not lead, if the node holds everything that the answer rests on, and its
-    /// state is new enough. `keep`: the mount asks for copies, so the node requests the tokens that it lacks. If these
+    /// state is new enough. If the mount wants copies, the node requests the tokens that it lacks. If these
     /// can come soon, the error has a draft. The caller may wait for them, and pass the draft in again.
+    ///
+    /// A guess about the mount's own directory brings the copies that can be lent. Its reply may be out of date.
     pub(in crate::node) fn answer_what_is_held(
         &mut self,
         conn: Conn,
-        (cred, query, keep): (&Cred, &Query, bool),
+        (cred, query, wants): (&Cred, &Query, Wants),
         draft: Option<Box<Draft>>,
         here: &Here,
         out: &mut Outbox,
     ) -> Result<(Reply, Vec<Fact>), Option<Box<Draft>>> {
-        let now = here.mono();
+        let (now, keep) = (here.mono(), wants != Wants::Answer);
         let is_for_here =
             self.tokens.is_in_tree() && (keep || query.subject().is_some_and(|ino| self.tokens.holds(ino)));
         if !is_for_here || !out.load.has_room() {
             return Err(None);
         }
         self.tokens.is_used(now);
+        // No token shows whether the state has all names of a delegated directory. Nobody reads the reply to a guess.
+        let is_delegated = here.state.holder(query.subject().ok_or(None)?).is_some();
+        if is_delegated && wants != Wants::Copies {
+            return Err(None);
+        }
         let read_at = (!here.state.has_more()).then(|| here.applied());
         let draft = draft.filter(|draft| read_at.is_some() && draft.read_at == read_at);
         let read =
             || Asking::new(&here.state.read(), self.session_of(conn)).with_all_facts(cred, query, &mut out.load.keys);
         let (reply, mut facts) = draft.map(|draft| (draft.reply, draft.facts)).or_else(read).ok_or(None)?;
+        if is_delegated {
+            // A listed file's fact would be dropped with its name.
+            facts = facts.into_iter().flat_map(|fact| fact.parts()).collect();
+        }
         // The mount knows its delegated objects better, so the answer needs no tokens for them.
         facts.retain(|fact| here.state.holder(fact.object.ino()).is_none());
         let mut lacks = Vec::new();
@@ -54,6 +65,9 @@ impl Gate {
             let ino = object.ino();
             let is_here = if keep { self.tokens.share(ino, CopyUse::of(query), now) } else { self.tokens.holds(ino) };
             if self.admission.is_changing(&object) || !is_here && !self.tokens.is_coming(ino) {
+                if is_delegated {
+                    continue;
+                }
                 return Err(None);
             }
             if !is_here || !self.tokens.is_current(ino, here.applied()) {

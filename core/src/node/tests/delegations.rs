@@ -1,0 +1,70 @@
+//! Conversations about delegations in which a follower has tokens.
+
+use super::*;
+use crate::meta::ops::{Delegate, Mknod, ReadDir};
+use crate::types::{Cookie, Kind, Object};
+
+const A: Conn = Conn(51);
+const B: Conn = Conn(52);
+const DIR: Ino = Ino(2);
+const FILES: [Ino; 3] = [Ino(3), Ino(4), Ino(5)];
+
+/// Returns a follower, and the session of its mount, whose four commands have made a directory with files.
+fn with_files() -> (Cluster, NodeId, SessionId) {
+    let mut cluster = Cluster::delegating();
+    cluster.pass(1_000_000);
+    let [node, _] = cluster.followers();
+    let session = cluster.attach_at(node, A);
+    cluster.makes(node, A, session, 1);
+    for (number, name) in (2..).zip([b"a", b"b", b"c"]) {
+        let op = Mknod { dir: DIR, name: Name::new(name).unwrap(), kind: Kind::File, mode: 0o644, rdev: 0 }.into();
+        cluster.says_at(node, A, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(session, number) }]));
+    }
+    cluster.pass_with(node, A, 200_000);
+    (cluster, node, session)
+}
+
+fn delegate(inos: &[Ino], session: SessionId, number: u64) -> ToNode {
+    ToNode::Commands(vec![Command { op: Delegate { inos: inos.to_vec() }.into(), ..Cluster::mkdir(session, number) }])
+}
+
+fn listing() -> Query {
+    ReadDir { ino: DIR, after: Cookie(0), max: 10, attrs: true }.into()
+}
+
+/// Returns the objects of which the answer to a message brings copies.
+fn lent(cluster: &mut Cluster, node: NodeId, conn: Conn, message: ToNode) -> BTreeSet<Ino> {
+    cluster.says_at(node, conn, message);
+    let facts = |message| if let ToMount::Answer { facts, .. } = message { Some(facts) } else { None };
+    let facts = cluster.told(conn).into_iter().find_map(facts).expect("an answer");
+    facts.iter().flat_map(|fact| fact.objects()).map(|object| object.ino()).collect()
+}
+
+#[test]
+fn only_a_guess_of_the_holder_brings_the_files_of_a_delegated_directory() {
+    let (mut cluster, node, session) = with_files();
+    cluster.attach_at(node, B);
+    cluster.says_at(node, A, delegate(&[DIR, FILES[0]], session, 5));
+    cluster.pass_with(node, A, 200_000);
+    let guess = || ToNode::Guess { id: 1, query: listing() };
+    assert_eq!(lent(&mut cluster, node, B, guess()), [].into());
+    assert_eq!(lent(&mut cluster, node, A, guess()), [FILES[1], FILES[2]].into());
+    let question = ToNode::Ask { id: 2, cred: Cred::ROOT, query: listing(), keep: true };
+    assert_eq!(lent(&mut cluster, node, A, question), [].into(), "only the leader is sure to have all names");
+}
+
+#[test]
+fn a_request_for_many_delegations_recalls_all_copies_at_once() {
+    let (mut cluster, node, _) = with_files();
+    let leader = cluster.leader();
+    let other = cluster.attach_at(leader, B);
+    cluster.renew_at(node, A);
+    assert_eq!(lent(&mut cluster, node, A, ToNode::Guess { id: 1, query: listing() }).len(), 4);
+    cluster.says_at(leader, B, delegate(&FILES, other, 1));
+    let objects = |message| if let ToMount::Recall(objects) = message { objects } else { Vec::new() };
+    let recalled = Vec::from_iter(cluster.told(A).into_iter().flat_map(objects));
+    assert!(FILES.iter().all(|file| recalled.contains(&Object::Whole(*file))), "{recalled:?}");
+    assert_eq!(cluster.told(B), []);
+    cluster.says_at(node, A, ToNode::Returned(recalled));
+    assert!(cluster.told(B).iter().any(|message| matches!(message, ToMount::Replies(_))));
+}
