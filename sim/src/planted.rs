@@ -101,6 +101,8 @@ pub enum Planted {
     MadeAttributesKept,
     /// A mount keeps copies after a return, though its node does not list them.
     KeptUnlisted,
+    /// A recall misses the copies of files that came with a listing of the mount's own directory.
+    LentToHolderUnrecalled,
 }
 
 impl Planted {
@@ -143,7 +145,7 @@ impl Planted {
     ];
 
     /// The mistakes that need a plan with mounts that work ahead.
-    pub const AHEAD: [Planted; 13] = [
+    pub const AHEAD: [Planted; 14] = [
         Planted::ReturnOvertakes,
         Planted::ReaderIgnoresHolder,
         Planted::LeaderForgetsHolders,
@@ -157,6 +159,7 @@ impl Planted {
         Planted::MadeNameKept,
         Planted::MadeAttributesKept,
         Planted::KeptUnlisted,
+        Planted::LentToHolderUnrecalled,
     ];
 
     pub fn name(self) -> &'static str {
@@ -209,6 +212,7 @@ impl Planted {
             Planted::MadeNameKept => "made-name-kept",
             Planted::MadeAttributesKept => "made-attributes-kept",
             Planted::KeptUnlisted => "kept-unlisted",
+            Planted::LentToHolderUnrecalled => "lent-to-holder-unrecalled",
         }
     }
 

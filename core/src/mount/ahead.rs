@@ -13,13 +13,16 @@
 //!
 //! The inputs are the questions that copies could not answer, and the node's answers. The outputs are ordinary
 //! listings, which bring ordinary copies. So a wrong guess costs time, and never gives a wrong answer. A guess
-//! takes no delegation from another mount.
+//! takes no delegation from another mount. Some guesses take the place of a program's question: see [`awaited`].
 //!
 //! Invariants:
 //! * at most [`UNDER_WAY_MAX`] guesses are unanswered;
 //! * one question of a program causes at most [`DIRECTORIES_AHEAD`] guesses.
 
+mod awaited;
+
 use super::copies::Copies;
+use super::records::Records;
 use super::session::Question;
 use super::under_way::NOBODY;
 use crate::limits::LISTING_MAX;
@@ -27,6 +30,7 @@ use crate::meta::ops::ReadDir;
 use crate::meta::{Answer, DirEntry, Fact, Query, Record, Value};
 use crate::session::Reply;
 use crate::types::{Cookie, Ino, Kind, Name, Object};
+use awaited::Awaited;
 use std::collections::VecDeque;
 
 const UNDER_WAY_MAX: usize = 32;
@@ -51,6 +55,7 @@ const PATTERN_US: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Ahead {
+    pub(super) awaited: Awaited,
     /// The directories that listings have shown. The most likely one to be listed next is the last.
     shown: Vec<Shown>,
     /// The time of the last listing.
@@ -266,6 +271,7 @@ impl Ahead {
                 page.is_listed =
                     page.names.len() >= if copies.is_crowded() && are_apart { NEIGHBOURS_APART } else { NEIGHBOURS };
                 if page.is_listed {
+                    self.awaited.saw_neighbours(now);
                     self.due = Some(Run { listing, more, is_upwards, is_for_lookups: true });
                 }
             }
@@ -293,6 +299,26 @@ impl Ahead {
         Some(listing.into())
     }
 
+    /// Returns the listing for which a call waits instead of asking its question, and whether it still has to be sent.
+    pub(super) fn instead_of(
+        &mut self,
+        query: &Query,
+        own: &Records,
+        copies: &mut Copies,
+        now: u64,
+    ) -> Option<(ReadDir, bool)> {
+        if self.under_way.len() >= UNDER_WAY_MAX || !copies.lease.is_valid(now) || !copies.have_room_for_guess() {
+            return None;
+        }
+        let listing = self.awaited.listing_for(query, own, copies, now)?;
+        let is_new = !self.is_under_way(&listing);
+        if is_new {
+            copies.lease.will_be_used(now);
+            self.under_way.push((listing.ino, listing.after));
+        }
+        Some((listing, is_new))
+    }
+
     /// Whether a program asks for a page that is being listed. In a long directory, the mount then stays ahead of it.
     pub(super) fn waits_for_page(&mut self, query: &Query, copies: &Copies) -> bool {
         let Query::ReadDir(list) = query else { return false };
@@ -303,7 +329,7 @@ impl Ahead {
         self.is_under_way(list)
     }
 
-    fn is_under_way(&self, page: &ReadDir) -> bool {
+    pub(super) fn is_under_way(&self, page: &ReadDir) -> bool {
         self.under_way.contains(&(page.ino, page.after))
     }
 

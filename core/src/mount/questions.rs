@@ -41,7 +41,7 @@ impl MountMachine {
             // A rename hands a name's time on. If lookups renewed it, a chain of renames could put the return off for ever.
             let is_leaving = matches!(&query, Query::Lookup(lookup) if self.delegations.is_leaving(lookup.dir));
             return self.go_on(id, |running| running.answered(reply, !is_leaving, now));
-        } else if self.waits_for_guess(&query) {
+        } else if self.waits_for_guess(&query) || self.list_instead(id, &query) {
             return self.park(id);
         }
         self.ask_after_journal(id, cred, query);
@@ -65,6 +65,26 @@ impl MountMachine {
         }
     }
 
+    /// Asks for a listing that takes the place of a call's question, if there is one. Returns whether it is under way.
+    fn list_instead(&mut self, id: CallId, query: &Query) -> bool {
+        let (now, Some(running)) = (self.now, self.calls.get_mut(id)) else { return false };
+        if let Some(guess) = &running.guess {
+            let is_under_way = self.ahead.is_under_way(guess);
+            if !is_under_way {
+                self.ahead.awaited.was_in_vain(guess.ino, now);
+            }
+            return is_under_way;
+        }
+        let own = &self.delegations.records;
+        let Some((guess, is_new)) = self.ahead.instead_of(query, own, &mut self.copies, now) else { return false };
+        running.guess = Some(guess.clone());
+        if is_new {
+            self.copies.count_asked();
+            self.ask_node(NOBODY, Cred::ROOT, guess.into(), true);
+        }
+        true
+    }
+
     /// Goes on with a call that has waited for the journal.
     pub(super) fn journal_applied(&mut self, id: CallId) {
         let (now, Some(running)) = (self.now, self.calls.get(id)) else { return };
@@ -80,8 +100,13 @@ impl MountMachine {
         self.renew_lease();
         self.copies.count_asked();
         self.ahead.missed(&query, &self.copies, self.now);
-        self.ask_node(id, cred, if keep { self.copies.whole_page(query) } else { query }, keep);
+        let is_delegated = self.holds_subject_of(&query);
+        self.ask_node(id, cred, if keep && !is_delegated { self.copies.whole_page(query) } else { query }, keep);
         self.ask_ahead();
+    }
+
+    fn holds_subject_of(&self, query: &Query) -> bool {
+        query.subject().is_some_and(|ino| self.delegations.records.holds(ino))
     }
 
     fn ask_ahead(&mut self) {
@@ -109,13 +134,14 @@ impl MountMachine {
         if let (READ_AHEAD, Query::ReadLayout(guess)) = (call, query) {
             return self.layout_came(guess, reply);
         }
-        self.copies.listed(&reply, &facts);
+        let is_delegated = self.holds_subject_of(query);
+        self.copies.listed(&reply, &facts, is_delegated);
         self.ahead.answered(&asked, &reply, &facts, &self.copies, now);
         let kept = !facts.is_empty() && self.with_kernel(|kernel, mount| kernel.take_facts(said, facts, mount));
         if self.lay_over(call, query, &mut reply) && self.delegations.complete(&mut reply) {
             // A delegated directory may have changed since the node's answer.
             let records = &self.delegations.records;
-            let is_current = !query.subject().is_some_and(|ino| records.holds(ino))
+            let is_current = !is_delegated
                 && !found(&reply).is_some_and(|ino| records.is_busy(ino))
                 && !self.lists_delegated(query, &reply);
             self.cover_answer(query, &reply);

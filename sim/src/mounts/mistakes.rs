@@ -5,7 +5,7 @@ use crate::kernel::Outcome;
 use crate::planted::Planted;
 use crate::scene::Scene;
 use baton_core::meta::ops::{Return, WriteAt};
-use baton_core::meta::{Answer, Op, Record, Terms};
+use baton_core::meta::{Answer, Fact, Op, Record, Terms};
 use baton_core::mount::{Done, Valid};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
 use baton_core::types::{Kind, Object, SessionId};
@@ -43,9 +43,12 @@ pub(super) enum Heard {
 
 impl Mistakes {
     pub(super) fn hear(&mut self, scene: &mut Scene, planted: Planted, message: ToMount) -> Heard {
-        if let ToMount::Answer { facts, .. } = &message {
+        if let ToMount::Answer { reply, facts, .. } = &message {
             let files = facts.iter().filter(|fact| matches!(fact.record, Record::File(..)));
             self.listed.extend(files.flat_map(|file| file.objects()).filter(|object| is_missed(planted, object)));
+            if planted == Planted::LentToHolderUnrecalled && lends_only_inodes(reply, facts) {
+                self.listed.extend(facts.iter().flat_map(Fact::objects));
+            }
         }
         let message = match (planted, message) {
             (Planted::CommandTwice, message) => self.twice.hear(message),
@@ -151,6 +154,12 @@ impl Mistakes {
         }
         message
     }
+}
+
+/// Whether a listing brings copies, but none of its directory or its names, as for the directory's holder.
+pub(super) fn lends_only_inodes(reply: &Reply, facts: &[Fact]) -> bool {
+    let Reply::Done(Answer::Listing { entries, .. }) = reply else { return false };
+    !facts.is_empty() && facts.iter().all(|fact| entries.iter().any(|entry| entry.ino == fact.object.ino()))
 }
 
 /// Whether a recall misses this kind of a listed file's copies.

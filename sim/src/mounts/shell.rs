@@ -1,6 +1,6 @@
 //! A double of a mount's shell. Its stream to a node breaks now and then, and is opened again to any node.
 
-use super::mistakes::{Heard, Mistakes, is_replayed_lock};
+use super::mistakes::{Heard, Mistakes, is_replayed_lock, lends_only_inodes};
 use crate::clock::Clock;
 use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
@@ -172,6 +172,9 @@ impl Shell {
         }
         self.heard = scene.now;
         match &message {
+            ToMount::Answer { reply, facts, .. } if lends_only_inodes(reply, facts) => {
+                scene.count("files lent without their directory")
+            }
             ToMount::Answer { facts, .. } if !facts.is_empty() => scene.count("copies given"),
             ToMount::Lease { .. } => self.leased_at = scene.now,
             ToMount::Reclaim(_) => scene.count("delegations recalled"),

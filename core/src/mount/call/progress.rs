@@ -4,7 +4,7 @@ use super::code::{End, run};
 use super::flow::{Flow, Got, Halt, Want};
 use super::{Call, CallId, Done, Thread};
 use crate::meta::locks::InTheWay;
-use crate::meta::ops::{Write, WriteData};
+use crate::meta::ops::{ReadDir, Write, WriteData};
 use crate::meta::{Answer, Op, Query};
 use crate::mount::io::SliceFault;
 use crate::mount::overlay::Overlay;
@@ -40,6 +40,8 @@ pub(crate) struct Running {
     pub(crate) want: Option<Want>,
     /// The mount's own writes that the answer to the call's question may lack.
     pub(crate) overlay: Option<Overlay>,
+    /// The listing that was asked for to bring the copies that the call lacks.
+    pub(crate) guess: Option<ReadDir>,
     /// The slice being stored.
     slice: Option<SliceId>,
     /// The slices of the last layout in which one was damaged.
@@ -71,6 +73,7 @@ impl Running {
             known: Vec::new(),
             want: None,
             overlay: None,
+            guess: None,
             slice: None,
             damaged: Vec::new(),
             lost_at: None,

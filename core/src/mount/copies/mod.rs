@@ -171,10 +171,11 @@ impl Copies {
         answer::answer(&self.cache, &Records::default(), &Cred::ROOT, &first).is_some()
     }
 
-    /// Notes whether a listing brought copies of its page and its entries.
-    pub(super) fn listed(&mut self, reply: &Reply, facts: &[Fact]) {
-        if let Reply::Done(Answer::Listing { entries, .. }) = reply {
-            self.stats.listed += entries.len() as u64;
+    /// Notes whether a listing brought copies of its page and its entries. One of a delegated directory never does.
+    pub(super) fn listed(&mut self, reply: &Reply, facts: &[Fact], is_delegated: bool) {
+        let Reply::Done(Answer::Listing { entries, .. }) = reply else { return };
+        self.stats.listed += entries.len() as u64;
+        if !is_delegated {
             self.lists_whole =
                 facts.iter().any(Fact::is_page) && facts.iter().any(|fact| matches!(fact.object, Object::Entry(..)));
         }

@@ -497,3 +497,18 @@ fn the_kernel_keeps_quiet_directories_only_as_long_as_the_room_in_the_cache_last
     };
     assert_eq!([64 << 20, 16 << 20, 1 << 20].map(kept), [700, 327, 100]);
 }
+
+#[test]
+fn lookups_in_many_small_directories_wait_about_once_in_each() {
+    let after = |names: usize, refuses_guesses| {
+        let mut reader = Reader { refuses_guesses, ..Reader::new(&[50, 6]) };
+        for dir in reader.list(Ino::ROOT) {
+            (0..names)
+                .for_each(|number| _ = reader.ask(Lookup { dir, name: LookupName::Name(name(&number.to_string())) }));
+        }
+        reader
+    };
+    assert!(after(6, false).round_trips < 70);
+    assert!(after(6, true).round_trips <= 1 + 50 * (6 + 1), "a refused listing is not repeated");
+    assert_eq!(after(3, false).listed, 50, "three names are no pattern");
+}
