@@ -8,7 +8,7 @@
 
 use super::MountMachine;
 use super::call::{Call, CallId, Done, Running};
-use super::delegations::{Change, Delegations, Outcome, Report};
+use super::delegations::{Change, Outcome, Report};
 use super::io::{Durable, Output};
 use super::kernel::{FEW_LEAVING, Keeps};
 use super::layouts::Layouts;
@@ -34,6 +34,9 @@ impl MountMachine {
             return self.finish(id, Err(Errno::EIO));
         }
         let used = self.delegations.used_by(&op, &self.copies);
+        if used.iter().any(|ino| self.delegations.holds_up_changes(*ino, now)) {
+            return self.park(id);
+        }
         let outcome = self.delegations.predict((self.session.id(), &cred), &op, &self.handles, now);
         if !self.may_change(id, &op, &used, &outcome) {
             return self.park(id);
@@ -50,7 +53,7 @@ impl MountMachine {
             Outcome::Fails(errno) => self.finish(id, Err(errno)),
             Outcome::NeedsGroups => self.out.push(Output::Groups { call: id }),
             Outcome::Unknown if self.delegations.is_short_copy(&op, &self.copies) => self.finish(id, Err(Errno::EXDEV)),
-            Outcome::Unknown => match self.delegations.ask_for(&op, &self.copies, now) {
+            Outcome::Unknown => match self.delegations.ask_for(&op, &used, &self.copies, now) {
                 Some(request) => {
                     self.journal.push(JOURNAL, Cred::ROOT, request);
                     self.park(id);
@@ -90,13 +93,9 @@ impl MountMachine {
         self.calls.parked.insert(id);
     }
 
-    /// Whether the operation of a call may change the delegated ones among these objects now.
+    /// Whether the kernel lets the operation of a call change the delegated ones among these objects now.
     fn may_change(&mut self, id: CallId, op: &Op, used: &[Ino], outcome: &Outcome) -> bool {
-        let Delegations { records, handover, .. } = &self.delegations;
-        if used.iter().any(|ino| records.is_busy(*ino) || handover.holds_up_changes(*ino, self.now)) {
-            return false;
-        }
-        let held: Vec<Ino> = used.iter().copied().filter(|ino| records.holds(*ino)).collect();
+        let held: Vec<Ino> = used.iter().copied().filter(|ino| self.delegations.records.holds(*ino)).collect();
         if let [one, other] = op.names()[..]
             && held.contains(&one.0) != held.contains(&other.0)
         {
@@ -118,7 +117,7 @@ impl MountMachine {
         // Readers of a copied file need not wait for the journal.
         used.retain(|ino| replay.op.source() != Some(*ino));
         used.extend(replay.made);
-        self.delegations.changed(&replay, records, self.now);
+        self.delegations.changed(&replay, records, &used, self.now);
         self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay, &used, mount));
         replay.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));
         replay.made.into_iter().for_each(|made| self.cover_object(made));

@@ -26,8 +26,7 @@ const STREAK: usize = 8;
 const PAID_OFF: usize = 256;
 /// A large directory takes a streak of one change for this many names. Listing them costs less than a commit.
 const NAMES_FOR_A_CHANGE: usize = 256;
-/// After this many removals, renames or changes of attributes in a row, the program is taken to go through whole
-/// directories.
+/// After this many removals or renames in a row, the program is taken to go through whole directories.
 const SWEEP: usize = 8;
 /// The pause that ends a sweep, and the most directories that it remembers.
 const SWEEP_US: u64 = 1_000_000;
@@ -38,15 +37,6 @@ const HABITS_MAX: usize = 16_384;
 pub(super) struct Habits {
     of: BTreeMap<Ino, Habit>,
     sweep: Sweep,
-    walk: Walk,
-}
-
-/// The changes of attributes since any other change, as of `chown -R`. Several of one object in a row count once.
-#[derive(Default)]
-struct Walk {
-    objects: usize,
-    last: Option<Ino>,
-    until: u64,
 }
 
 /// The removals and renames since any other change.
@@ -89,6 +79,10 @@ impl Habits {
         self.of.get(&ino).is_some_and(|habit| now < habit.quiet_until)
     }
 
+    pub(super) fn is_shared(&self, ino: Ino) -> bool {
+        self.of.get(&ino).is_some_and(|habit| habit.is_shared)
+    }
+
     /// Notes a change of this mount.
     pub(super) fn count(&mut self, op: &Op, now: u64) {
         self.count_serving(op, 0, now);
@@ -101,7 +95,6 @@ impl Habits {
 
     fn count_serving(&mut self, op: &Op, served: usize, now: u64) {
         self.sweep.count(op, now);
-        self.walk.count(op, now);
         let mut names = op.names();
         names.dedup_by_key(|(dir, _)| *dir);
         for ino in names.into_iter().map(|(dir, _)| dir).chain(op.changes_bytes_of()) {
@@ -150,11 +143,6 @@ impl Habits {
         self.sweep.changes
     }
 
-    /// Returns the number of objects that a walk has changed so far, if this operation continues one.
-    pub(super) fn walked(&self, op: &Op, now: u64) -> Option<usize> {
-        sets_attributes_of(op).and(Some(self.walk.objects)).filter(|objects| *objects >= SWEEP && now < self.walk.until)
-    }
-
     /// Notes a request for this many objects. A small one in a long sweep means that enough is held already.
     pub(super) fn has_asked_for(&mut self, objects: usize) {
         let ahead = objects.max(self.sweep.changes.min(DELEGATED_AT_ONCE));
@@ -177,7 +165,7 @@ impl Habits {
 
     /// Notes a change that waits for the log. Returns whether the mount asks for the object first.
     pub(super) fn asks_for(&mut self, ino: Ino, op: &Op, now: u64) -> bool {
-        let at_once = self.is_in_a_sweep(op, now) || self.walked(op, now).is_some();
+        let at_once = self.is_in_a_sweep(op, now);
         let habit = self.of(ino);
         let is_second = now < std::mem::replace(&mut habit.changing_until, now + SECOND_CHANGE_US);
         let asks = (is_second || at_once) && !habit.is_shared && now >= habit.asked_until.max(habit.quiet_until);
@@ -238,15 +226,6 @@ impl Sweep {
     }
 }
 
-impl Walk {
-    fn count(&mut self, op: &Op, now: u64) {
-        let last = sets_attributes_of(op);
-        let before = if last.is_some() && now < self.until { self.objects } else { 0 };
-        let objects = before + usize::from(last.is_some() && last != self.last);
-        *self = Walk { objects, last, until: now + SWEEP_US };
-    }
-}
-
 fn sets_attributes_of(op: &Op) -> Option<Ino> {
     if let Op::SetAttr(SetAttr { ino, size: None, .. }) = op { Some(*ino) } else { None }
 }
@@ -262,7 +241,6 @@ fn takes_a_name_away(op: &Op) -> bool {
 mod tests {
     use super::*;
     use crate::meta::ops::{Mkdir, Rmdir, Write, WriteAt, WriteData};
-    use crate::meta::testing::SET_NOTHING;
     use crate::types::Name;
 
     const DIR: Ino = Ino(2);
@@ -282,18 +260,6 @@ mod tests {
     fn pause(habits: &mut Habits) -> usize {
         habits.leave_alone(DIR, 1);
         (0..10_000).take_while(|_| habits.is_quiet(DIR, 1).then(|| change(habits, 1)).is_some()).count()
-    }
-
-    #[test]
-    fn a_walk_takes_several_objects_and_ends_with_a_pause_or_another_change() {
-        let chmod = |ino| Op::from(SetAttr { ino: Ino(ino), mode: Some(0), ..SET_NOTHING });
-        let mut habits = Habits::default();
-        (0..20).for_each(|_| habits.count(&chmod(2), 1));
-        assert_eq!(habits.walked(&chmod(3), 1), None);
-        (3..10).for_each(|ino| habits.count(&chmod(ino), 1));
-        assert_eq!([1, 1 + SWEEP_US].map(|now| habits.walked(&chmod(10), now)), [Some(8), None]);
-        change(&mut habits, 1);
-        assert_eq!(habits.walked(&chmod(10), 1), None);
     }
 
     #[test]

@@ -25,6 +25,7 @@ mod loading;
 mod losses;
 mod predict;
 mod requests;
+mod series;
 
 pub(super) use losses::Report;
 pub(super) use predict::{Change, Outcome};
@@ -46,6 +47,7 @@ use lease::Lease;
 use loading::Loading;
 use losses::Losses;
 use predict::makes_an_object;
+use series::Series;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -66,6 +68,7 @@ pub(super) struct Delegations {
     pub(super) loading: Loading,
     pub(super) handover: Handover,
     habits: Habits,
+    series: Series,
     /// The reserved inode numbers that were not used yet, and the time from which more may be asked for.
     numbers: VecDeque<Range<u64>>,
     reserves_from: u64,
@@ -91,6 +94,10 @@ impl Delegations {
 
     pub(super) fn are_none(&self) -> bool {
         self.records.is_empty() && self.records.pinned.is_empty()
+    }
+
+    pub(super) fn holds_up_changes(&self, ino: Ino, now: u64) -> bool {
+        self.records.is_busy(ino) || self.handover.holds_up_changes(ino, now)
     }
 
     fn may_grow(&self, now: u64) -> bool {
@@ -163,7 +170,8 @@ impl Delegations {
     }
 
     /// Keeps the records of a change that the mount has made ahead.
-    pub(super) fn changed(&mut self, replay: &Replay, records: BTreeMap<Key, Option<Value>>, now: u64) {
+    pub(super) fn changed(&mut self, replay: &Replay, records: BTreeMap<Key, Option<Value>>, used: &[Ino], now: u64) {
+        self.count_in_series(&replay.op, used, now);
         self.use_number(replay.made);
         self.records.keep_predicted(&replay.op, records, now);
         self.has_made(replay.made, now);
@@ -189,6 +197,7 @@ impl Delegations {
     /// Returns the command for an operation that waits for the log, and pins the objects that it uses.
     pub(super) fn forward(&mut self, op: Op, used: Vec<Ino>, now: u64) -> Op {
         self.habits.count(&op, now);
+        self.count_in_series(&op, &used, now);
         used.iter().for_each(|ino| self.habits.raises_version(*ino, &op));
         let (held, others): (Vec<Ino>, _) = used.into_iter().partition(|ino| self.records.holds(*ino));
         let found = if op.names().is_empty() { Vec::new() } else { others };

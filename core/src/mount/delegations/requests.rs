@@ -6,16 +6,16 @@
 //!   unlink a/b/f --> b, and the files near f
 //!                --> if the sweep has removed a directory from a: the other directories in a, with their contents
 //! ```
-//! The next request goes out while the program is still busy with the last one. A walk that changes attributes takes
-//! only files of the current directory.
+//! The next request goes out while the program is still busy with the last one. A [series](super::series) takes only
+//! files of the current directory.
 //!
 //! Invariant: a request takes no more objects from other directories than the sweep has removed so far.
 
 use super::Delegations;
 use crate::limits::DELEGATED_AT_ONCE;
-use crate::meta::ops::{Delegate, DelegateLarge, Write, WriteData};
-use crate::meta::{Entry, Op};
-use crate::mount::allocation::makes_first_hole;
+use crate::meta::ops::{Delegate, DelegateLarge, SetAttr, Write, WriteAt, WriteData};
+use crate::meta::{Entry, Inode, Op};
+use crate::mount::allocation::{is_dense, makes_first_hole};
 use crate::mount::copies::Copies;
 use crate::types::{Ino, Kind};
 use std::cmp::Reverse;
@@ -24,41 +24,46 @@ use std::collections::BTreeSet;
 /// The most directories above a change, and the most entries below them, that are looked at for one request.
 const LEVELS_MAX: usize = 8;
 const LOOKED_AT_MAX: usize = 4 * DELEGATED_AT_ONCE;
+/// The longest file that a series takes in order to rewrite it. For a longer one, a commit hardly counts, and other
+/// mounts would lose many cached pages.
+const EDITED_SIZE_MAX: u64 = 1 << 20;
 
 impl Delegations {
     /// Returns the command that asks for the objects of an operation, if that is worth it.
-    pub(crate) fn ask_for(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
+    pub(crate) fn ask_for(&mut self, op: &Op, used: &[Ino], copies: &Copies, now: u64) -> Option<Op> {
         let file = op.changes_bytes_of().and_then(|file| copies.cache.inode(file));
         let makes_hole = file.is_some_and(|file| makes_first_hole(op, file));
+        let edited = self.reached_by_series(op, used, copies, now);
         let subject = match op {
             Op::Write(Write { ino, data: WriteData::Inline(_), .. }) => *ino,
-            Op::SetAttr(set) if makes_hole => set.ino,
-            Op::SetAttr(set) => return self.ask_in_walk(set.ino, op, copies, now),
+            Op::SetAttr(set) if makes_hole || edited.is_some() => set.ino,
             op => op.names().last()?.0,
         };
-        let takes_files = self.habits.is_in_a_sweep(op, now) && !matches!(op, Op::Rmdir(_));
-        if subject == Ino::ROOT || !self.may_grow(now) || self.records.holds(subject) && !takes_files {
+        let sweeps = self.habits.is_in_a_sweep(op, now) && !matches!(op, Op::Rmdir(_));
+        if subject == Ino::ROOT || !self.may_grow(now) || self.records.holds(subject) && !sweeps && edited.is_none() {
             return None;
         }
         if let Some(copy) = copies.cache.inode(subject).filter(|_| !self.records.holds(subject)) {
             self.habits.is_at(subject, copy.version);
         }
         // The copy of a directory comes with each reply, and is gone if another mount has changed the directory since.
-        let lacks_names = !self.records.holds(subject) && op.changes_bytes_of().is_none();
+        let lacks_names = !self.records.holds(subject) && !op.names().is_empty();
         let names = if lacks_names { copies.cache.inode(subject)?.size as usize } else { 0 };
         if names > self.loading.page {
             return self.ask_for_large(subject, names, now);
         }
-        if makes_hole {
-            // This is the last chance: a holder knows only the holes that it has made itself.
+        // A second change would be too late: a series makes none, and a holder knows only the holes that it has made.
+        if makes_hole || edited.is_some() {
             self.habits.expects_change(subject, now);
         }
         if !self.habits.asks_for(subject, op, now) {
             return None;
         }
-        let mut inos = self.used_by(op, copies);
-        if takes_files {
+        let mut inos = used.to_vec();
+        if sweeps {
             inos.extend(self.swept_next(op, DELEGATED_AT_ONCE - names, copies));
+        } else if let Some((dir, file)) = edited {
+            inos.extend(self.edited_next(op, dir, file, copies, now));
         }
         self.request(inos, now)
     }
@@ -69,20 +74,29 @@ impl Delegations {
         self.request(is_due.then(|| self.swept_next(op, DELEGATED_AT_ONCE, copies))?, now)
     }
 
-    /// Asks for a file and those beside it, if a walk changes its attributes. Files with near numbers come first.
-    fn ask_in_walk(&mut self, ino: Ino, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
-        let walked = self.habits.walked(op, now).filter(|_| self.may_grow(now) && self.is_wanted(ino, now))?;
-        let dir = copies.cache.inode(ino).filter(|file| file.kind != Kind::Directory)?.parent;
-        if self.habits.is_quiet(dir, now) || !self.habits.asks_for(ino, op, now) {
-            return None;
+    /// Notes a change, which may belong to a series.
+    pub(super) fn count_in_series(&mut self, op: &Op, used: &[Ino], now: u64) {
+        if let Some(file) = edited_by(op, used).find(|file| !self.records.is_new(*file)) {
+            self.series.count(file, now);
         }
+    }
+
+    /// Returns the directory and the file that a series has reached with this operation, if a delegation would help.
+    fn reached_by_series(&self, op: &Op, used: &[Ino], copies: &Copies, now: u64) -> Option<(Ino, Ino)> {
+        let ino = edited_by(op, used).find(|file| self.series.is_under_way(now) && self.is_wanted(*file, now))?;
+        let file = copies.cache.inode(ino).filter(|file| suits_series(op, file))?;
+        (!self.habits.is_quiet(file.parent, now)).then_some((file.parent, ino))
+    }
+
+    /// Returns the files that a series will probably reach next: those in this directory with the nearest numbers.
+    fn edited_next(&mut self, op: &Op, dir: Ino, file: Ino, copies: &Copies, now: u64) -> Vec<Ino> {
         let reach = DELEGATED_AT_ONCE as u64;
-        let near = copies.cache.inodes(Ino(ino.0.saturating_sub(reach))..Ino(ino.0 + reach));
-        let beside = near.filter(|(_, file)| file.parent == dir && file.kind != Kind::Directory);
-        let mut inos = Vec::from_iter(beside.map(|(ino, _)| ino).filter(|ino| self.is_wanted(*ino, now)));
-        inos.sort_unstable_by_key(|other| other.0.abs_diff(ino.0));
-        inos.truncate(2 * walked);
-        self.request(inos, now)
+        let near = copies.cache.inodes(Ino(file.0.saturating_sub(reach))..Ino(file.0 + reach));
+        let beside = near.filter(|(ino, other)| *ino != file && other.parent == dir && suits_series(op, other));
+        let mut inos = Vec::from_iter(beside.map(|(ino, _)| ino));
+        inos.retain(|ino| self.is_wanted(*ino, now) && !self.habits.is_shared(*ino));
+        inos.sort_unstable_by_key(|other| other.0.abs_diff(file.0));
+        self.series.take(dir, inos)
     }
 
     fn request(&mut self, mut inos: Vec<Ino>, now: u64) -> Option<Op> {
@@ -157,6 +171,23 @@ impl Delegations {
         };
         (entries.len() == size).then_some(entries)
     }
+}
+
+/// Returns the used objects that an operation edits, replaces or removes, if their holder could do that ahead.
+fn edited_by(op: &Op, used: &[Ino]) -> impl Iterator<Item = Ino> {
+    let (used, dir) = match op {
+        Op::Write(Write { at: WriteAt::Offset(_) | WriteAt::End, .. }) | Op::SetAttr(_) => (used, None),
+        Op::Unlink(unlink) => (used, Some(unlink.dir)),
+        Op::Rename(rename) if rename.dir == rename.new_dir => (used, Some(rename.dir)),
+        _ => (&[][..], None),
+    };
+    used.iter().copied().filter(move |ino| Some(*ino) != dir)
+}
+
+/// Whether an object is worth a delegation to a series that makes this kind of change.
+fn suits_series(op: &Op, object: &Inode) -> bool {
+    let only_attributes = matches!(op, Op::SetAttr(SetAttr { size: None, .. }));
+    object.kind != Kind::Directory && (only_attributes || object.size <= EDITED_SIZE_MAX && is_dense(object))
 }
 
 fn files_among(entries: &[Entry]) -> impl Iterator<Item = Ino> {

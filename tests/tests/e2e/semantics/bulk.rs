@@ -179,7 +179,7 @@ fn repeated_walks_beyond_the_cache_fetch_a_part_of_the_tree_and_see_all_changes(
         (1..18_000).contains(&listed).then_some(()).ok_or(format!("{listed} entries were fetched"))
     });
     assert!(mount.metric("evicted_total") > 0);
-    sh(&cluster.mount().path("walked"), "for dir in *; do echo new > $dir/7; done");
+    sh(&cluster.mount().path("walked"), "for dir in *; do echo new > $dir/7; done; sync .");
     assert_eq!(walk(), "72\n");
 }
 

@@ -5,6 +5,7 @@ mod bulk;
 mod caches;
 mod cat_echo;
 mod costs;
+mod editing;
 mod histories;
 mod holders;
 mod locks;
