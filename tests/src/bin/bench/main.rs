@@ -52,6 +52,9 @@ struct Arguments {
     /// Time repeated walks through 20 N files. Compare caches of several sizes with `--with-baton=cache=SIZE`.
     #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "postgresql"])]
     walking: bool,
+    /// Time programs that change N existing files, or write beside them: git checkout, sed -i, gzip and others.
+    #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "walking", "postgresql"])]
+    editing: bool,
     /// Time PostgreSQL: a new database, and N commits of one client. As root, the server runs as another user.
     #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "with_memfs"])]
     postgresql: bool,
@@ -152,6 +155,7 @@ fn run(arguments: Arguments) -> io::Result<bool> {
         (arguments.programs, programs::WRITING),
         (arguments.reading, programs::READING),
         (arguments.walking, programs::WALKING),
+        (arguments.editing, programs::EDITING),
         (arguments.postgresql, programs::POSTGRESQL),
     ];
     if let Some((_, script)) = scripts.into_iter().find(|(is_chosen, _)| *is_chosen) {

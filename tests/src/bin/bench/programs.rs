@@ -62,6 +62,19 @@ pub(crate) const WALKING: Script = &[
     ("find, third time", "find $OTHER/many -size +1"),
 ];
 
+/// Programs work in trees of N short files that the other mount has made. Each program has a tree of its own.
+pub(crate) const EDITING: Script = &[
+    ("make the trees", "for t in 1 2 3 4 5 6 7; do git clone -qb main $INPUT/edited $OTHER/$t; done; ls -lRa"),
+    ("output beside input", "for f in 1/*/*; do read line < $f; echo $line > $f.o; done"),
+    ("git, 10 commits", "cd 2; for i in $(seq 10); do touch a$i 1/b$i 1/c$i; git add .; git commit -qm $i; done"),
+    ("git checkout", "git -C 3 checkout -q second"),
+    ("sed -i", "sed -i s/^/1/ 4/*/*"),
+    ("gzip", "gzip 5/*/*"),
+    ("cp over old files", "cp -r $INPUT/edited/* 6"),
+    ("append to each", "for f in 7/*/*; do echo line >> $f; done"),
+    ("grep -r, other mount", "grep -r line $OTHER/7/*"),
+];
+
 /// One client commits to PostgreSQL. The time of a `serving` line includes the server's start and end.
 pub(crate) const POSTGRESQL: Script = &[
     ("initdb", "mkdir db; chown $PGUID db; as_server initdb -D db -A trust -U bench --no-locale"),
@@ -84,6 +97,11 @@ const SERVER: &str = r#"
 /// Makes the repository of 5 N short files, a hundred in each directory.
 const SHORT_FILES: &str = "git init -q short; cd short
     for d in $(seq $(((N + 19) / 20))); do mkdir $d; seq 100 | split -l 1 - $d/; done; git add .; git commit -qm first";
+
+/// Makes the repository of N short files, which differ between its two branches.
+const TWO_BRANCHES: &str = "git init -qb main edited; cd edited
+    for d in $(seq $(((N + 99) / 100))); do mkdir $d; seq 100 | split -l 1 - $d/; done; git add .; git commit -qm first
+    git checkout -qb second; sed -i s/^/2/ */*; git commit -qam second; git repack -qad";
 
 /// Most files are short, and most bytes lie in long ones. 2,500 files have 100 MB.
 const SIZES: [usize; 10] = [200, 700, 1_500, 2_600, 4_000, 7_000, 12_000, 22_000, 50_000, 300_000];
@@ -131,6 +149,8 @@ impl Programs {
         fs::write(input.join(".gitconfig"), "[user]\nname = bench\nemail = bench@localhost\n[gc]\nauto = 0\n")?;
         if script == READING {
             programs.run(SHORT_FILES, input, input)?;
+        } else if script == EDITING {
+            programs.run(TWO_BRANCHES, input, input)?;
         } else if script == WRITING {
             programs.make_tree(input)?;
         }

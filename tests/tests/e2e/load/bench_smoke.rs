@@ -51,7 +51,11 @@ fn two_directories_that_are_not_one_tree_are_refused() {
 fn whole_programs_are_timed() {
     let dir = tempfile::tempdir().unwrap();
     let local = format!("--with-local={}", dir.path().display());
-    for (mode, set, row) in [("--programs", "--with-up", "untar"), ("--reading", &local, "git status, again")] {
+    for (mode, set, row) in [
+        ("--programs", "--with-up", "untar"),
+        ("--reading", &local, "git status, again"),
+        ("--editing", &local, "gzip"),
+    ] {
         let output = bench(&[mode, set]);
         assert!(String::from_utf8_lossy(&output.stdout).contains(row), "{output:?}");
     }
