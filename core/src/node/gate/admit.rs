@@ -5,6 +5,10 @@
 //! they never wait for each other in a circle. A request for many delegations has its later tokens come meanwhile,
 //! without holding them.
 //!
+//! **Giving way.** A holder's return comes after its earlier commands. If one of these asks for more delegations, it may
+//! wait for a name that another mount cannot give back during a lookup, while that lookup waits for the return. Only
+//! the end of the name's time would break this circle. So the leader refuses such a request.
+//!
 //! **Names** are changed by one command at a time, because the objects that a command touches depend on what its names
 //! refer to. If a command had to wait for tokens, its names may refer to other objects by then, so they are looked up
 //! again.
@@ -27,6 +31,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// If no command of a session was applied for this long, its admitted commands are sent to the leader again.
 const HELD_AGAIN_US: u64 = 500_000;
+/// A request for delegations gives way after this long, if others wait for its mount.
+const GIVES_WAY_US: u64 = 20_000;
 
 impl Gate {
     /// Takes a command, and admits it now or later: once it has its tokens, no other mount here has copies in the way,
@@ -174,6 +180,15 @@ impl Gate {
         let now = here.mono();
         if now < self.admission.closed_until {
             return false;
+        }
+        if waiting.command.op.delegates().is_some()
+            && now >= waiting.since + GIVES_WAY_US
+            && here.leads()
+            && self.holders.is_awaited(session)
+        {
+            self.wants_nothing(waiting, here);
+            waiting.deny = Some(Errno::EAGAIN);
+            return true;
         }
         let taken = |(dir, name): (Ino, &Name)| self.admission.is_changing(&Object::Entry(dir, name.clone()));
         if waiting.objects.is_none() && waiting.command.op.names().into_iter().any(taken) {

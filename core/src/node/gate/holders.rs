@@ -174,6 +174,11 @@ impl Holders {
         }
     }
 
+    /// Whether others wait for an object of this holder.
+    pub(super) fn is_awaited(&self, session: SessionId) -> bool {
+        self.holders.get(&session).is_some_and(|holder| !holder.wanted.is_empty())
+    }
+
     /// Has a question wait until these objects were returned.
     pub(super) fn block(&mut self, question: Question, inos: &[Ino], here: &Here, out: &mut Outbox) {
         self.reclaim(inos, here, out);

@@ -1,7 +1,7 @@
 //! Conversations about delegations in which a follower has tokens.
 
 use super::*;
-use crate::meta::ops::{Delegate, Mknod, ReadDir};
+use crate::meta::ops::{Delegate, Mknod, ReadDir, Return};
 use crate::types::{Cookie, Kind, Object};
 
 const A: Conn = Conn(51);
@@ -67,4 +67,25 @@ fn a_request_for_many_delegations_recalls_all_copies_at_once() {
     assert_eq!(cluster.told(B), []);
     cluster.says_at(node, A, ToNode::Returned(recalled));
     assert!(cluster.told(B).iter().any(|message| matches!(message, ToMount::Replies(_))));
+}
+
+#[test]
+fn a_request_gives_way_to_a_return_for_which_another_mount_waits() {
+    let (mut cluster, node, _) = with_files();
+    let leader = cluster.leader();
+    let holder = cluster.attach_at(leader, B);
+    cluster.says_at(leader, B, delegate(&FILES[..1], holder, 1));
+    cluster.pass_with(node, A, 200_000);
+    assert_eq!([(); 2].map(|()| cluster.asks_about(node, A, FILES[1])), [0, 1]);
+    cluster.told(B);
+    cluster.says_at(leader, B, delegate(&FILES[1..], holder, 2));
+    cluster.pass(TICK_US);
+    assert_eq!(cluster.told(B), [], "the request waits for the copy");
+
+    let query = GetAttr { ino: FILES[0] }.into();
+    cluster.says_at(node, A, ToNode::Ask { id: 9, cred: Cred::ROOT, query, keep: false });
+    let op = Return { dirs: Vec::new(), others: vec![FILES[0]] }.into();
+    cluster.says_at(leader, B, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(holder, 3) }]));
+    assert!(cluster.told(A).iter().any(|message| matches!(message, ToMount::Answer { id: 9, .. })));
+    assert_eq!(FILES.map(|file| cluster.machine(leader).here.state.holder(file)), [None; 3]);
 }
