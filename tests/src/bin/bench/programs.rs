@@ -63,9 +63,11 @@ pub(crate) const WALKING: Script = &[
 ];
 
 /// Programs work in trees of N short files that the other mount has made. Each program has a tree of its own.
+/// After a pause, one recall makes the other mount return all of them.
 pub(crate) const EDITING: Script = &[
-    ("make the trees", "for t in 1 2 3 4 5 6 7; do git clone -qb main $INPUT/edited $OTHER/$t; done; ls -lRa"),
-    ("output beside input", "for f in 1/*/*; do read line < $f; echo $line > $f.o; done"),
+    ("make the trees", "for t in 1 2 3 4 5 6 7; do git clone -qb main $INPUT/edited $OTHER/$t; done"),
+    ("pause, recall", "sleep 1; ls -l; sleep 1"),
+    ("output beside input", "cd 1; for f in $(git ls-files); do read line < $f; echo $line > $f.o; done"),
     ("git, 10 commits", "cd 2; for i in $(seq 10); do touch a$i 1/b$i 1/c$i; git add .; git commit -qm $i; done"),
     ("git checkout", "git -C 3 checkout -q second"),
     ("sed -i", "sed -i s/^/1/ 4/*/*"),
