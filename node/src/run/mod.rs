@@ -71,10 +71,9 @@ impl Runner {
         let mut batch = Vec::with_capacity(EVENTS_AT_ONCE);
         let mut busy_since = None;
         let outcome = loop {
-            let mut inputs = Vec::new();
+            let (mut inputs, mut tick) = (Vec::new(), None);
             tokio::select! {
-                taken = self.events.recv_many(&mut batch, EVENTS_AT_ONCE) => if taken == 0 { break Ok(()) },
-                _ = ticks.tick() => inputs.push(Input::Tick),
+                biased;
                 _ = looks.tick() => {
                     if self.own.has_failed() {
                         let _ends_anyway = self.hand_lead_over().await;
@@ -88,20 +87,27 @@ impl Runner {
                         tracing::warn!(node = %self.id, "{trouble}");
                     }
                 }
-                // Continue work that was too much for one step, in turn with new events.
+                _ = ticks.tick() => tick = Some(Input::Tick),
+                taken = self.events.recv_many(&mut batch, EVENTS_AT_ONCE) => if taken == 0 { break Ok(()) },
+                // Continue work that was too much for one step.
                 () = std::future::ready(()), if self.machine.is_behind() => {}
             }
+            let since = *busy_since.get_or_insert_with(Instant::now);
+            // Every step takes the waiting events, and takes them before its tick finds a node silent.
+            let room = EVENTS_AT_ONCE - batch.len();
+            batch.extend(std::iter::from_fn(|| self.events.try_recv().ok()).take(room));
             if let Some(end) = self.sort(&mut batch, &mut inputs) {
                 break end.and(self.hand_lead_over().await);
             }
+            inputs.extend(tick);
             if let Err(stopped) = self.step(inputs).await {
                 break Err(stopped);
             }
-            if self.events.is_empty() && !self.machine.is_behind() {
+            if since.elapsed() >= BUSY_MAX {
                 busy_since = None;
-            } else if busy_since.get_or_insert_with(Instant::now).elapsed() >= BUSY_MAX {
+                serve_connections().await;
+            } else if self.events.is_empty() && !self.machine.is_behind() {
                 busy_since = None;
-                tokio::task::yield_now().await;
             }
         };
         if outcome.is_ok()
@@ -323,4 +329,11 @@ impl Runner {
         }
         Ok(())
     }
+}
+
+/// Lets the connections on this thread send and receive. The runtime polls the sockets at the end of the first yield,
+/// so the tasks that read them run only in the second.
+async fn serve_connections() {
+    tokio::task::yield_now().await;
+    tokio::task::yield_now().await;
 }
