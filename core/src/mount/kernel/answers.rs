@@ -13,6 +13,8 @@ use crate::types::{Attr, Errno, Ino, Kind, Object};
 const CLOCKS_DIFFER_US: u64 = 50_000;
 /// The time for which the kernel may know a name at first.
 const NAME_US: u64 = 100_000;
+/// The time for which a directory counts as new.
+const NEW_US: u64 = 1_000_000;
 
 impl Kernel {
     /// Notes a program's new call, and sends the notice that has waited for its thread.
@@ -39,12 +41,23 @@ impl Kernel {
     pub(crate) fn learn(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
         if let Ok(End::Done(done)) = outcome {
             self.locations.learn(&running.call, done);
+            self.pass_dispute_on(&running.call, done, mount);
         }
         let valid = self.validity(running, outcome, mount);
         if let (Ok(End::Done(Done::Answer(answer))), 1..) = (outcome, valid.attr) {
             self.show_directories(answer, running);
         }
         valid
+    }
+
+    /// Extends the dispute of a call's directory to a new one that the call has found or made there.
+    fn pass_dispute_on(&mut self, call: &Call, done: &Done, mount: &Context<'_>) {
+        if let Some(found) = done.attr().filter(|found| found.kind == Kind::Directory)
+            && i128::from(mount.now) - mount.copies.lease.date.time_of(found.btime) < i128::from(NEW_US)
+            && let Some(dir) = call.about()
+        {
+            self.disputes.pass_on(dir, found.ino);
+        }
     }
 
     /// Notes the directories whose attributes are on their way to the calling thread.
@@ -68,7 +81,7 @@ impl Kernel {
         }
         let found = outcome.as_ref().ok().and_then(End::shows);
         match &running.call {
-            Call::Ask(Query::ReadDir(list)) if list.attrs => match outcome {
+            Call::Ask(Query::ReadDir(list)) if list.attrs && !self.disputes.have(list.ino) => match outcome {
                 Ok(End::Done(Done::Answer(Answer::Listing { entries, .. }))) => {
                     self.listings.let_kernel_keep(list.ino, entries, mount.copies, mount.now)
                 }
@@ -80,7 +93,7 @@ impl Kernel {
             }
             Call::Ask(lookup @ Query::Lookup(_)) => {
                 let Some(name) = lookup.about() else { return Valid::default() };
-                let valid = validity_of_name(&name, found, mount.copies, mount.now);
+                let valid = self.validity_of_name(&name, found, mount.copies, mount.now);
                 if valid.entry > 0 {
                     self.lookups.answered(name, running.thread, mount.now);
                 }
@@ -95,9 +108,22 @@ impl Kernel {
             },
             // No notice can overtake the reply unnoticed: the kernel has the directory locked, and knows no such object.
             call => match call.makes().filter(|_| found.is_some()) {
-                Some(name) => validity_of_name(&name, found, mount.copies, mount.now),
+                Some(name) => self.validity_of_name(&name, found, mount.copies, mount.now),
                 None => Valid::default(),
             },
+        }
+    }
+
+    /// Returns for how long the kernel may keep a name, and the attributes of the object that it stands for.
+    fn validity_of_name(&mut self, name: &Object, found: Option<Ino>, copies: &mut Copies, now: u64) -> Valid {
+        let longest = match self.disputes.have(name.ino()) {
+            false => longest(name, copies, now),
+            true if self.disputes.count_lookup(name) => NAME_US,
+            true => return Valid::default(),
+        };
+        match found {
+            Some(ino) => let_kernel_keep_entry(copies, name, ino, (longest, 0), now),
+            None => Valid { entry: copies.let_kernel_keep(name, longest, now), ..Valid::default() },
         }
     }
 
@@ -148,15 +174,6 @@ impl Kernel {
             self.pages.writes_mapped(ino, mount.now);
         }
         self.tell(mount);
-    }
-}
-
-/// Returns for how long the kernel may keep a name, and the attributes of the object that it stands for.
-fn validity_of_name(name: &Object, found: Option<Ino>, copies: &mut Copies, now: u64) -> Valid {
-    let longest = longest(name, copies, now);
-    match found {
-        Some(ino) => let_kernel_keep_entry(copies, name, ino, (longest, 0), now),
-        None => Valid { entry: copies.let_kernel_keep(name, longest, now), ..Valid::default() },
     }
 }
 

@@ -90,6 +90,7 @@ impl Kernel {
         if let (Op::Mkdir(_), Some(made)) = (&*replay.op, replay.made) {
             self.parents.settle(made);
         }
+        inos.iter().for_each(|ino| self.disputes.end(*ino));
         self.changed.extend(inos.iter().map(|ino| (*ino, mount.now)));
     }
 

@@ -12,7 +12,7 @@
 //! directory, which may itself wait for another mount that waits for this one. So the kernel is told to forget a name
 //! only when no call of this mount is in the directory. The recall of a name is over when the kernel has forgotten it
 //! *or when the time that the kernel was given is over*, whichever comes first. That time grows only with the time for
-//! which nobody recalled the name.
+//! which nobody recalled the name, and [`disputes`] keep such waits from coming again and again.
 //!
 //! The kernel checks permissions by itself (`default_permissions`). [`owners`] says what follows from that for names,
 //! and [`own`] what becomes of copies when this mount itself changes something. [`answers`] says what the kernel learns
@@ -26,6 +26,7 @@ mod answers;
 mod cached;
 mod context;
 mod delegated;
+mod disputes;
 mod leaving;
 mod listings;
 mod locations;
@@ -46,6 +47,7 @@ use super::told::Forget;
 use crate::meta::Fact;
 use crate::session::ToNode;
 use crate::types::{Ino, Name, Object};
+use disputes::Disputes;
 use leaving::Leaving;
 use listings::Listings;
 use locations::Locations;
@@ -70,6 +72,7 @@ pub(super) struct Kernel {
     pages: KernelPages,
     locations: Locations,
     listings: Listings,
+    disputes: Disputes,
     lookups: Lookups,
     owners: Owners,
     parents: Parents,
@@ -110,8 +113,10 @@ impl Kernel {
         mount.copies.count_recalled(objects.len());
         self.listings.recalled(&objects, mount.now);
         for object in objects {
-            if let Object::Rights(ino) = object {
-                self.owners.may_differ(ino, mount.now);
+            match object {
+                Object::Rights(ino) => self.owners.may_differ(ino, mount.now),
+                Object::Entry(dir, _) => self.disputes.recalled(&object, mount.programs.calls.change(dir), mount.now),
+                Object::Whole(_) => {}
             }
             let comes = self.comes_with_a_reply(&object, mount);
             if !self.leaving.contains_key(&object) {
@@ -316,6 +321,7 @@ impl Kernel {
         self.changed.retain(|_, at| *at + QUIET_US > mount.now);
         self.in_doubt.retain(|_, call| mount.commands.of(*call).is_some());
         self.listings.sweep(mount.now);
+        self.disputes.sweep(mount.now);
         self.pages.tick_mapped(mount.now);
         self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
         let mut files = mount.programs.handles.showing_pages();

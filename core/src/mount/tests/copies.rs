@@ -255,6 +255,23 @@ fn the_kernel_keeps_the_listing_of_a_directory_that_was_recalled_as_a_whole() {
     assert!(list(&mut s, of_name("f")) > s.now);
 }
 
+#[test]
+fn the_kernel_keeps_no_names_of_a_directory_that_was_recalled_during_a_change() {
+    let mut s = Script::leased(&lookup("h"));
+    s.call(Call::Do(rename_f_to_g()));
+    s.says(ToMount::Recall((0..100).map(|number| Object::Entry(Ino::ROOT, name(&number.to_string()))).collect()));
+    s.says(ToMount::Replies(vec![(1, Reply::Failed(Errno::ENOENT))]));
+    s.out.clear();
+    assert_eq!([s.learn(&lookup("h"), of_name("h")).entry, list(&mut s, of_name("f"))], [0, 0]);
+    assert!(s.knows(&lookup("f")));
+
+    s.call(Call::Do(rename_f_to_g()));
+    s.out.clear();
+    let entry = Object::Entry(Ino::ROOT, name("f"));
+    s.says(ToMount::Recall(vec![entry.clone()]));
+    assert_eq!(s.told(), [ToNode::Returned(vec![entry])]);
+}
+
 /// Facts that say the same as [`of_name`], as a listing brings them.
 fn of_listed(text: &str) -> Vec<Fact> {
     let entry = Entry { ino: Ino(5), kind: Kind::File, cookie: Cookie(3) };
