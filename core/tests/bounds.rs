@@ -165,6 +165,7 @@ impl World {
         vec![
             replay.into(),
             Reserve {}.into(),
+            GiveWay {}.into(),
             Delegate { inos: many.clone() }.into(),
             DelegateLarge { dir }.into(),
             Return { dirs: many, others: Vec::new() }.into(),

@@ -4,7 +4,7 @@ use crate::bad::{BadMessage, Why};
 use crate::field::{Field, at_most, messages, need};
 use crate::v1;
 use baton_core::limits::{DELEGATED_AT_ONCE, REPLAYED_WRITE_MAX};
-use baton_core::meta::ops::{Delegate, DelegateLarge, Forward, GetTerms, Replay, Reserve, Return, WriteData};
+use baton_core::meta::ops::{Delegate, DelegateLarge, Forward, GetTerms, GiveWay, Replay, Reserve, Return, WriteData};
 use baton_core::meta::{Op, Terms};
 
 messages! {
@@ -14,6 +14,7 @@ messages! {
     Replay = v1::Replay { op, stamp, made, merged, outcome } if replay_fits;
     Forward = v1::Forward { op, made, held, found } if forward_fits;
     Return = v1::Return { dirs, others } if return_fits;
+    GiveWay = v1::GiveWay {};
     GetTerms = v1::GetTerms {};
     Terms = v1::Terms { lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range };
 }

@@ -28,7 +28,7 @@ pub enum Answer {
     Offset(u64),
     /// The operation got as far as this offset. The caller continues from there.
     UpTo(u64),
-    /// Only a part of some necessary preparation is done. The caller repeats the same command.
+    /// Something else has to be done first. The caller repeats the same command.
     Unfinished,
     Xattr(Bytes),
     /// The names of extended attributes, each followed by a zero byte.

@@ -55,7 +55,7 @@ impl<S: Store + ?Sized> Txn<'_, S> {
         let may_use = |ino, want| self.may_use(rights, ino, want);
         match op {
             // A session can always give up its own locks and delegations.
-            Op::Return(_) | Op::Unlock(_) | Op::CancelLock(_) | Op::ForgetBroken(_) => {}
+            Op::Return(_) | Op::GiveWay(_) | Op::Unlock(_) | Op::CancelLock(_) | Op::ForgetBroken(_) => {}
             Op::Lock(op) if !op.exclusive => may_use(op.ino, READ)?,
             _ if rights.read_only => return Err(Errno::EROFS.into()),
             Op::Lock(op) => match may_use(op.ino, READ) {

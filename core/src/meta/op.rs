@@ -46,7 +46,7 @@ operations! {
         SetAttr, Create, Mknod, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, Write, Fallocate, CopyRange, SetXattr,
         RemoveXattr, Reap, Settle, PlaceSlice, Merge, Lock, Unlock, CancelLock, ForgetBroken, BreakLocks, CreateWhole,
         PlaceFiles,
-        Reserve, Delegate, Replay, Forward, Return, DelegateLarge,
+        Reserve, Delegate, Replay, Forward, Return, DelegateLarge, GiveWay,
     }
 }
 
@@ -68,7 +68,8 @@ impl Op {
     }
 
     pub fn is_about_delegations(&self) -> bool {
-        self.delegates().is_some() || matches!(self, Op::Reserve(_) | Op::Replay(_) | Op::Forward(_) | Op::Return(_))
+        self.delegates().is_some()
+            || matches!(self, Op::Reserve(_) | Op::Replay(_) | Op::Forward(_) | Op::Return(_) | Op::GiveWay(_))
     }
 
     /// Returns the existing objects whose delegation the operation asks for, if it is such a request.

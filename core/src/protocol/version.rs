@@ -105,8 +105,11 @@ pub(crate) const REPLAYS_COPY_RANGE: u32 = 25;
 /// The first version in which a change brings an object's ctime back from the future.
 pub(crate) const RESETS_CTIME: u32 = 26;
 
+/// The first version in which a holder's waiting command can give way to its return.
+pub(crate) const GIVES_WAY: u32 = 27;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = RESETS_CTIME;
+pub const NEWEST: u32 = GIVES_WAY;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

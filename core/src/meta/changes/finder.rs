@@ -32,7 +32,7 @@ impl Finder {
                 }
             }
             Op::Replay(_) | Op::Forward(_) => return self.find(state, op.plain(), changed),
-            Op::Reserve(_) | Op::Delegate(_) | Op::DelegateLarge(_) | Op::Return(_) => {}
+            Op::Reserve(_) | Op::Delegate(_) | Op::DelegateLarge(_) | Op::Return(_) | Op::GiveWay(_) => {}
             Op::Rename(op) => self.rename(state, op, changed, &mut found)?,
             Op::SetAttr(op) => self.object(state, op.ino, changed, false, &mut found)?,
             Op::Write(op) => self.object(state, op.ino, changed, false, &mut found)?,

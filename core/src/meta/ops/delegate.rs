@@ -99,6 +99,16 @@ impl Step for Return {
     }
 }
 
+/// Does nothing, and has the mount repeat its command. A node puts this in place of a command that holds up a return.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GiveWay {}
+
+impl Step for GiveWay {
+    fn run<S: Store + ?Sized>(&self, _txn: &mut Txn<'_, S>, _cred: &Cred) -> Run<Answer> {
+        Ok(Answer::Unfinished)
+    }
+}
+
 /// Asks for the [`Terms`](crate::meta::Terms) of the session's delegations, which renews its lease on them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetTerms {}

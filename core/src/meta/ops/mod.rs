@@ -40,7 +40,7 @@ pub use break_locks::{BreakLocks, ForgetBroken};
 pub use copy_range::CopyRange;
 pub use create::Create;
 pub use create_whole::CreateWhole;
-pub use delegate::{Delegate, DelegateLarge, GetTerms, Reserve, Return};
+pub use delegate::{Delegate, DelegateLarge, GetTerms, GiveWay, Reserve, Return};
 pub use fallocate::{Fallocate, FallocateHow};
 pub use forward::Forward;
 pub use getattr::GetAttr;

@@ -33,6 +33,8 @@ pub(super) struct Waiting {
     pub(super) wants: bool,
     /// The last of the copies that were recalled for a delegation.
     pub(super) awaits: Option<Object>,
+    /// Whether the leader has told this node that others wait for the command's mount.
+    pub(super) is_reclaimed: bool,
 }
 
 /// How far a waiting command has come.
@@ -49,7 +51,18 @@ pub(super) enum Stage {
 
 impl Waiting {
     pub(super) fn new(command: Command, deny: Option<Errno>, since: u64, stage: Stage) -> Waiting {
-        Waiting { command, deny, since, stage, objects: None, tokens: Vec::new(), has: 0, wants: false, awaits: None }
+        Waiting {
+            command,
+            deny,
+            since,
+            stage,
+            objects: None,
+            tokens: Vec::new(),
+            has: 0,
+            wants: false,
+            awaits: None,
+            is_reclaimed: false,
+        }
     }
 
     /// Begins anew in another tree. Other nodes admitted their commands under the tokens of the last one.

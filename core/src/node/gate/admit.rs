@@ -5,10 +5,6 @@
 //! they never wait for each other in a circle. A request for many delegations has its later tokens come meanwhile,
 //! without holding them.
 //!
-//! **Giving way.** A holder's return comes after its earlier commands. If one of these asks for more delegations, it may
-//! wait for a name that another mount cannot give back during a lookup, while that lookup waits for the return. Only
-//! the end of the name's time would break this circle. So the leader refuses such a request.
-//!
 //! **Names** are changed by one command at a time, because the objects that a command touches depend on what its names
 //! refer to. If a command had to wait for tokens, its names may refer to other objects by then, so they are looked up
 //! again.
@@ -21,6 +17,7 @@
 use super::admission::{Admitted, Stage, Waiting};
 use super::{Answered, Gate, Here, Outbox, tell_recalls};
 use crate::limits::{SESSION_WINDOW, SESSION_WINDOW_BYTES};
+use crate::meta::ops::GiveWay;
 use crate::meta::{Fault, Op};
 use crate::node::here::Connected;
 use crate::node::io::Conn;
@@ -31,8 +28,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// If no command of a session was applied for this long, its admitted commands are sent to the leader again.
 const HELD_AGAIN_US: u64 = 500_000;
-/// A request for delegations gives way after this long, if others wait for its mount.
-const GIVES_WAY_US: u64 = 20_000;
 
 impl Gate {
     /// Takes a command, and admits it now or later: once it has its tokens, no other mount here has copies in the way,
@@ -76,10 +71,11 @@ impl Gate {
             let Some(mut list) = self.admission.waiting.remove(&session) else { continue };
             while let Some(first) = list.front_mut()
                 && out.load.may_look()
-                && self.may_change(first, here, connected, out)
             {
-                if let Some(first) = list.pop_front() {
-                    admitted.extend(self.goes_on(first, here, out));
+                if self.may_change(first, here, connected, out) {
+                    admitted.extend(list.pop_front().and_then(|first| self.goes_on(first, here, out)));
+                } else if !self.give_way(&mut list, here) {
+                    break;
                 }
             }
             if !list.is_empty() {
@@ -177,19 +173,13 @@ impl Gate {
         {
             return true;
         }
-        let now = here.mono();
-        if now < self.admission.closed_until {
-            return false;
-        }
-        if waiting.command.op.delegates().is_some()
-            && now >= waiting.since + GIVES_WAY_US
-            && here.leads()
-            && self.holders.is_awaited(session)
-        {
-            self.wants_nothing(waiting, here);
-            waiting.deny = Some(Errno::EAGAIN);
-            return true;
-        }
+        here.mono() >= self.admission.closed_until
+            && self.take_tokens(waiting, here, out)
+            && self.recall_copies(waiting, connected.get(&session).copied(), here, out)
+    }
+
+    /// Returns whether a command has its names to itself, and the tokens of the objects that they refer to.
+    fn take_tokens(&mut self, waiting: &mut Waiting, here: &Here, out: &mut Outbox) -> bool {
         let taken = |(dir, name): (Ino, &Name)| self.admission.is_changing(&Object::Entry(dir, name.clone()));
         if waiting.objects.is_none() && waiting.command.op.names().into_iter().any(taken) {
             return false;
@@ -207,8 +197,12 @@ impl Gate {
                 return false;
             }
         }
-        let Some(objects) = &waiting.objects else { return true };
-        let by = connected.get(&session).copied();
+        true
+    }
+
+    /// Recalls the copies that are in the way of a command of the mount `by`. Returns whether all are back.
+    fn recall_copies(&mut self, waiting: &mut Waiting, by: Option<Conn>, here: &Here, out: &mut Outbox) -> bool {
+        let (now, Some(objects)) = (here.mono(), &waiting.objects) else { return true };
         // A delegation may concern thousands of copies. Going through them in every step would delay their return.
         if waiting.awaits.as_ref().is_some_and(|last| self.copies.is_coming_back(last, by, now)) {
             return false;
@@ -322,7 +316,7 @@ impl Gate {
     }
 
     /// Gives back everything that a waiting command holds or has requested. The command will not be admitted here.
-    fn wants_nothing(&mut self, waiting: &mut Waiting, here: &Here) {
+    pub(super) fn wants_nothing(&mut self, waiting: &mut Waiting, here: &Here) {
         self.admission.end(&waiting.objects.take().unwrap_or_default());
         let tokens = std::mem::take(&mut waiting.tokens);
         if std::mem::take(&mut waiting.wants)
@@ -345,9 +339,11 @@ impl Gate {
         if let Some(waiting) = found {
             self.wants_nothing(waiting, here);
             waiting.stage = Stage::AdmittedElsewhere;
-            // A mount may have sent two commands with one number. The other node has the tokens only for its own.
-            if waiting.command.op != command.op {
-                waiting.deny = Some(Errno::EINVAL);
+            match (&waiting.command.op, &command.op) {
+                (Op::GiveWay(_), _) | (_, Op::GiveWay(_)) => waiting.command.op = GiveWay {}.into(),
+                // A mount has sent two commands with one number. The other node has the tokens only for its own.
+                (own, other) if own != other => waiting.deny = Some(Errno::EINVAL),
+                _ => {}
             }
         }
         self.admission.waiting.insert(session, list);

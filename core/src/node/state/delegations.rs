@@ -6,7 +6,7 @@ use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
 use crate::protocol::{
-    DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, HANDS_OVER, Item, REPLAYS_COPY_RANGE, REVOKES_SOME,
+    DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, REPLAYS_COPY_RANGE, REVOKES_SOME,
 };
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::View;
@@ -48,6 +48,7 @@ impl State {
     pub(in crate::node) fn knows(&self, op: &Op) -> bool {
         match op {
             Op::DelegateLarge(_) => self.delegates_large(),
+            Op::GiveWay(_) => self.in_force >= Some(GIVES_WAY),
             op => self.delegates() || !op.is_about_delegations(),
         }
     }

@@ -1,7 +1,9 @@
 //! Conversations about delegations in which a follower has tokens.
 
 use super::*;
-use crate::meta::ops::{Delegate, Mknod, ReadDir, Return};
+use crate::meta::ops::{Delegate, GetTerms, Mknod, ReadDir, Return, SetAttr, Unlink};
+use crate::meta::testing::{SET_NOTHING, name};
+use crate::meta::{Answer, Op};
 use crate::types::{Cookie, Kind, Object};
 
 const A: Conn = Conn(51);
@@ -70,22 +72,32 @@ fn a_request_for_many_delegations_recalls_all_copies_at_once() {
 }
 
 #[test]
-fn a_request_gives_way_to_a_return_for_which_another_mount_waits() {
+fn a_command_gives_way_to_a_return_for_which_another_mount_waits() {
+    let chmod = SetAttr { ino: FILES[1], mode: Some(0o600), ..SET_NOTHING }.into();
+    for op in [Delegate { inos: FILES[1..].to_vec() }.into(), chmod, Unlink { dir: DIR, name: name("b") }.into()] {
+        [true, false].into_iter().for_each(|at_leader| gives_way(&op, at_leader));
+    }
+}
+
+fn gives_way(op: &Op, at_leader: bool) {
     let (mut cluster, node, _) = with_files();
-    let leader = cluster.leader();
-    let holder = cluster.attach_at(leader, B);
-    cluster.says_at(leader, B, delegate(&FILES[..1], holder, 1));
+    let at = if at_leader { cluster.leader() } else { node };
+    let holder = cluster.attach_at(at, B);
+    let command = |op, number| ToNode::Commands(vec![Command { op, ..Cluster::mkdir(holder, number) }]);
+    cluster.says_at(at, B, delegate(&FILES[..1], holder, 1));
     cluster.pass_with(node, A, 200_000);
     assert_eq!([(); 2].map(|()| cluster.asks_about(node, A, FILES[1])), [0, 1]);
+    cluster.says_at(at, B, ToNode::Ask { id: 1, cred: Cred::ROOT, query: GetTerms {}.into(), keep: false });
     cluster.told(B);
-    cluster.says_at(leader, B, delegate(&FILES[1..], holder, 2));
+    cluster.says_at(at, B, command(op.clone(), 2));
+    cluster.says_at(at, B, command(Return { dirs: Vec::new(), others: vec![FILES[0]] }.into(), 3));
     cluster.pass(TICK_US);
-    assert_eq!(cluster.told(B), [], "the request waits for the copy");
+    assert_eq!(cluster.told(B), [], "the command waits for the copy");
 
     let query = GetAttr { ino: FILES[0] }.into();
     cluster.says_at(node, A, ToNode::Ask { id: 9, cred: Cred::ROOT, query, keep: false });
-    let op = Return { dirs: Vec::new(), others: vec![FILES[0]] }.into();
-    cluster.says_at(leader, B, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(holder, 3) }]));
-    assert!(cluster.told(A).iter().any(|message| matches!(message, ToMount::Answer { id: 9, .. })));
-    assert_eq!(FILES.map(|file| cluster.machine(leader).here.state.holder(file)), [None; 3]);
+    assert!(cluster.told(A).iter().any(|message| matches!(message, ToMount::Answer { id: 9, .. })), "{op:?} at {at}");
+    let replies = |message| if let ToMount::Replies(replies) = message { replies } else { Vec::new() };
+    assert_eq!(cluster.told(B).into_iter().flat_map(replies).next(), Some((2, Reply::Done(Answer::Unfinished))));
+    assert_eq!(FILES.map(|file| cluster.machine(at).here.state.holder(file)), [None; 3]);
 }

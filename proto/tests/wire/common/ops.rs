@@ -140,6 +140,7 @@ fn delegation_op() -> impl Strategy<Value = Op> {
     let inner = || (prop_oneof![name_op(), write()].prop_map(Box::new), option::of(ino()));
     prop_oneof![
         Just(Reserve {}.into()),
+        Just(GiveWay {}.into()),
         inos().prop_map(|inos| Delegate { inos }.into()),
         ino().prop_map(|dir| DelegateLarge { dir }.into()),
         (inos(), inos()).prop_map(|(dirs, others)| Return { dirs, others }.into()),
