@@ -30,7 +30,7 @@ use crate::meta::ops::ReadDir;
 use crate::meta::{Answer, DirEntry, Fact, Query, Record, Value};
 use crate::session::Reply;
 use crate::types::{Cookie, Ino, Kind, Name, Object};
-use awaited::Awaited;
+use awaited::{Awaited, page_around};
 use std::collections::VecDeque;
 
 const UNDER_WAY_MAX: usize = 32;
@@ -256,9 +256,7 @@ impl Ahead {
     }
 
     fn looked_up(&mut self, dir: Ino, name: Cookie, copies: &Copies, now: u64) {
-        // Listings go from high cookies to low ones.
-        let after = Cookie((name.0 + 1).next_multiple_of(LISTING_MAX as u64));
-        let listing = ReadDir { ino: dir, after, max: LISTING_MAX as u32, attrs: true };
+        let listing = page_around(dir, name, LISTING_MAX as u64);
         self.pages.retain(|page| now <= page.counted + PATTERN_US);
         match self.pages.iter_mut().find(|page| page.listing == listing) {
             Some(page) if page.is_listed || page.names.contains(&name) => {}
@@ -271,7 +269,7 @@ impl Ahead {
                 page.is_listed =
                     page.names.len() >= if copies.is_crowded() && are_apart { NEIGHBOURS_APART } else { NEIGHBOURS };
                 if page.is_listed {
-                    self.awaited.saw_neighbours(now);
+                    self.awaited.saw_neighbours(now + PATTERN_US);
                     self.due = Some(Run { listing, more, is_upwards, is_for_lookups: true });
                 }
             }
@@ -293,10 +291,14 @@ impl Ahead {
             return None;
         }
         let listing = run.as_ref().map(|run| run.listing.clone()).or_else(|| self.next_directory(copies, now))?;
-        copies.lease.will_be_used(now);
-        self.under_way.push((listing.ino, listing.after));
+        self.begin_guess(&listing, copies, now);
         self.running = run.or(self.running.take());
         Some(listing.into())
+    }
+
+    fn begin_guess(&mut self, listing: &ReadDir, copies: &mut Copies, now: u64) {
+        copies.lease.will_be_used(now);
+        self.under_way.push((listing.ino, listing.after));
     }
 
     /// Returns the listing for which a call waits instead of asking its question, and whether it still has to be sent.
@@ -313,8 +315,7 @@ impl Ahead {
         let listing = self.awaited.listing_for(query, own, copies, now)?;
         let is_new = !self.is_under_way(&listing);
         if is_new {
-            copies.lease.will_be_used(now);
-            self.under_way.push((listing.ino, listing.after));
+            self.begin_guess(&listing, copies, now);
         }
         Some((listing, is_new))
     }

@@ -22,9 +22,8 @@ use crate::types::{Cookie, Ino};
 const AROUND_A_NAME: u64 = 64;
 /// The most entries of a small directory.
 const SMALL: u64 = 256;
-/// The number of small directories that are listed after a program has looked up neighbours, and the time for that.
+/// The number of small directories that are listed after a program has looked up neighbours.
 const CREDIT: usize = 16;
-const CREDIT_US: u64 = 1_000_000;
 /// The time for which calls in a directory ask their questions at once, after a listing was in vain.
 const PAUSE_US: u64 = 500_000;
 
@@ -37,9 +36,9 @@ pub(crate) struct Awaited {
 }
 
 impl Awaited {
-    /// Notes that a program has looked up several names of one page.
-    pub(super) fn saw_neighbours(&mut self, now: u64) {
-        (self.credit, self.credit_until) = (CREDIT, now + CREDIT_US);
+    /// Notes that a program has looked up several names of one page, and until when that pattern counts.
+    pub(super) fn saw_neighbours(&mut self, until: u64) {
+        (self.credit, self.credit_until) = (CREDIT, until);
     }
 
     pub(crate) fn was_in_vain(&mut self, dir: Ino, now: u64) {
@@ -55,9 +54,7 @@ impl Awaited {
             Query::ReadDir(list) if own.holds(dir) => Some(listing(list.after.0, LISTING_MAX as u64)),
             Query::Lookup(Lookup { name: LookupName::Name(name), .. }) if own.holds(dir) => {
                 let entry = own.found_by(dir, name).filter(|entry| !own.holds(entry.ino))?;
-                let entries = if copies.is_crowded() { 1 } else { AROUND_A_NAME };
-                // Listings go from high cookies to low ones.
-                Some(listing((entry.cookie.0 + 1).next_multiple_of(entries), entries))
+                Some(page_around(dir, entry.cookie, if copies.is_crowded() { 1 } else { AROUND_A_NAME }))
             }
             Query::Lookup(Lookup { name: LookupName::Name(_), .. }) if now < self.credit_until => {
                 let is_small = (2..=SMALL).contains(&copies.cache.inode(dir)?.size);
@@ -69,4 +66,9 @@ impl Awaited {
             _ => None,
         }
     }
+}
+
+/// Returns the page of this many entries that has a name. Listings go from high cookies to low ones.
+pub(super) fn page_around(dir: Ino, name: Cookie, entries: u64) -> ReadDir {
+    ReadDir { ino: dir, after: Cookie((name.0 + 1).next_multiple_of(entries)), max: entries as u32, attrs: true }
 }

@@ -164,11 +164,10 @@ impl Habits {
     }
 
     /// Notes a change that waits for the log. Returns whether the mount asks for the object first.
-    pub(super) fn asks_for(&mut self, ino: Ino, op: &Op, now: u64) -> bool {
-        let at_once = self.is_in_a_sweep(op, now);
+    pub(super) fn asks_for(&mut self, ino: Ino, now: u64) -> bool {
         let habit = self.of(ino);
         let is_second = now < std::mem::replace(&mut habit.changing_until, now + SECOND_CHANGE_US);
-        let asks = (is_second || at_once) && !habit.is_shared && now >= habit.asked_until.max(habit.quiet_until);
+        let asks = is_second && !habit.is_shared && now >= habit.asked_until.max(habit.quiet_until);
         if asks {
             habit.asked_until = now + QUIET_US;
         }
@@ -226,7 +225,7 @@ impl Sweep {
     }
 }
 
-fn sets_attributes_of(op: &Op) -> Option<Ino> {
+pub(super) fn sets_attributes_of(op: &Op) -> Option<Ino> {
     if let Op::SetAttr(SetAttr { ino, size: None, .. }) = op { Some(*ino) } else { None }
 }
 
@@ -319,7 +318,7 @@ mod tests {
             let mut habits = Habits::default();
             let waits = |own: &u64| {
                 habits.is_at(DIR, Version(own + by_others.min(*own)));
-                (!habits.asks_for(DIR, &mkdir(), 1)).then(|| change(&mut habits, 1)).is_some()
+                (!habits.asks_for(DIR, 1)).then(|| change(&mut habits, 1)).is_some()
             };
             (0..100).take_while(waits).count()
         };

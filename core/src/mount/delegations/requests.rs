@@ -12,8 +12,9 @@
 //! Invariant: a request takes no more objects from other directories than the sweep has removed so far.
 
 use super::Delegations;
+use super::habits::sets_attributes_of;
 use crate::limits::DELEGATED_AT_ONCE;
-use crate::meta::ops::{Delegate, DelegateLarge, SetAttr, Write, WriteAt, WriteData};
+use crate::meta::ops::{Delegate, DelegateLarge, Write, WriteAt, WriteData};
 use crate::meta::{Entry, Inode, Op};
 use crate::mount::allocation::{is_dense, makes_first_hole};
 use crate::mount::copies::Copies;
@@ -52,11 +53,11 @@ impl Delegations {
         if names > self.loading.page {
             return self.ask_for_large(subject, names, now);
         }
-        // A second change would be too late: a series makes none, and a holder knows only the holes that it has made.
-        if makes_hole || edited.is_some() {
+        // A second change would be too late: sweeps and series move on, and a holder knows only the holes that it has made.
+        if makes_hole || sweeps || edited.is_some() {
             self.habits.expects_change(subject, now);
         }
-        if !self.habits.asks_for(subject, op, now) {
+        if !self.habits.asks_for(subject, now) {
             return None;
         }
         let mut inos = used.to_vec();
@@ -186,7 +187,7 @@ fn edited_by(op: &Op, used: &[Ino]) -> impl Iterator<Item = Ino> {
 
 /// Whether an object is worth a delegation to a series that makes this kind of change.
 fn suits_series(op: &Op, object: &Inode) -> bool {
-    let only_attributes = matches!(op, Op::SetAttr(SetAttr { size: None, .. }));
+    let only_attributes = sets_attributes_of(op).is_some();
     object.kind != Kind::Directory && (only_attributes || object.size <= EDITED_SIZE_MAX && is_dense(object))
 }
 
