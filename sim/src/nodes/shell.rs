@@ -6,7 +6,7 @@ use crate::planted::Planted;
 use crate::scene::{Address, Event, Fault, Incarnation, Scene};
 use baton_core::limits::{OPERATION_KEYS_MAX, STEP_KEYS_MAX};
 use baton_core::meta::ops::GetStatFs;
-use baton_core::meta::{Query, Step, Stop, Txn};
+use baton_core::meta::{Op, Query, Step, Stop, Txn};
 use baton_core::node::{Conn, Input, NodeMachine, Now, Output};
 use baton_core::protocol::ToPeer;
 use baton_core::session::{Reply, ToMount, ToNode};
@@ -137,6 +137,11 @@ impl Nodes {
 
     fn send_peer(&self, scene: &mut Scene, from: usize, to: NodeId, message: ToPeer) {
         match &message {
+            ToPeer::Admitted { commands, .. }
+                if commands.iter().any(|command| matches!(command.op, Op::GiveWay(_))) =>
+            {
+                scene.count("command gave way at a follower")
+            }
             ToPeer::Admitted { .. } => scene.count("command admitted by a node"),
             ToPeer::Tokens { parcel, .. } if parcel.number > 0 => scene.count("tokens on their way"),
             _ => {}

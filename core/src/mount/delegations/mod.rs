@@ -243,6 +243,7 @@ impl Delegations {
             (_, Reply::Done(Answer::Delegated(ino))) => {
                 op.names().into_iter().for_each(|(dir, name)| self.hint(dir, name, *ino))
             }
+            (_, Reply::Done(Answer::Unfinished)) => {}
             _ => op.names().into_iter().for_each(|changed| self.hints.retain(|hint| (hint.0, &hint.1) != changed)),
         }
         Some(reply)

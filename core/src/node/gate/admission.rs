@@ -33,8 +33,8 @@ pub(super) struct Waiting {
     pub(super) wants: bool,
     /// The last of the copies that were recalled for a delegation.
     pub(super) awaits: Option<Object>,
-    /// Whether the leader has told this node that others wait for the command's mount.
-    pub(super) is_reclaimed: bool,
+    /// On a follower: whether other mounts wait for this command, by the leader's word.
+    pub(super) is_awaited: bool,
 }
 
 /// How far a waiting command has come.
@@ -61,7 +61,7 @@ impl Waiting {
             has: 0,
             wants: false,
             awaits: None,
-            is_reclaimed: false,
+            is_awaited: false,
         }
     }
 

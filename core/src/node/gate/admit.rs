@@ -340,6 +340,7 @@ impl Gate {
             self.wants_nothing(waiting, here);
             waiting.stage = Stage::AdmittedElsewhere;
             match (&waiting.command.op, &command.op) {
+                // One node has had the command give way. That needs no tokens, whichever node it was.
                 (Op::GiveWay(_), _) | (_, Op::GiveWay(_)) => waiting.command.op = GiveWay {}.into(),
                 // A mount has sent two commands with one number. The other node has the tokens only for its own.
                 (own, other) if own != other => waiting.deny = Some(Errno::EINVAL),

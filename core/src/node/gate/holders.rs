@@ -174,9 +174,9 @@ impl Holders {
         }
     }
 
-    /// Whether others wait for an object of this holder.
-    pub(super) fn is_awaited(&self, session: SessionId) -> bool {
-        self.holders.get(&session).is_some_and(|holder| !holder.wanted.is_empty())
+    /// Returns the objects of a holder that others wait for.
+    pub(super) fn wanted_of(&self, session: SessionId) -> Option<&BTreeSet<Ino>> {
+        self.holders.get(&session).map(|holder| &holder.wanted)
     }
 
     /// Has a question wait until these objects were returned.

@@ -7,6 +7,7 @@
 //! ```
 
 use super::Parts;
+use crate::meta::Op;
 use crate::node::here::Here;
 use crate::node::io::{Conn, Output};
 use crate::node::leader::{Refused, Taken};
@@ -19,10 +20,13 @@ use crate::types::{NodeId, SessionId};
 impl Parts {
     pub(super) fn commands_from_mount(&mut self, conn: Conn, commands: Vec<Command>, here: &Here, out: &mut Outbox) {
         let Some((commands, again)) = self.mounts.accept(conn, commands, here) else { return };
-        // A restricted mount must not even take tokens with such commands.
-        if let Some(command) = commands.iter().find(|command| command.op.is_about_delegations())
-            && !here.state.may_work_ahead(command.session)
-        {
+        let is_refused = |command: &&Command| match &command.op {
+            // Only nodes use this operation, and an older leader could not read it.
+            Op::GiveWay(_) => true,
+            // A restricted mount must not even take tokens with such commands.
+            op => op.is_about_delegations() && !here.state.may_work_ahead(command.session),
+        };
+        if let Some(command) = commands.iter().find(is_refused) {
             out.push(Output::Refused { who: here.principal(conn), what: command.op.name() });
             return self.end_session(command.session, here, out);
         }

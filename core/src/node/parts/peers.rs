@@ -72,7 +72,7 @@ impl Parts {
             }
             ToPeer::Again(sessions) => sessions.into_iter().for_each(|session| self.again(session, out)),
             ToPeer::Reclaim { session, inos } => {
-                self.gate.reclaimed(session);
+                self.gate.reclaimed(session, &inos);
                 if let Some(conn) = self.mounts.connected().get(&session) {
                     out.tell(*conn, ToMount::Reclaim(inos));
                 }

@@ -1,7 +1,7 @@
 //! Conversations about delegations in which a follower has tokens.
 
 use super::*;
-use crate::meta::ops::{Delegate, GetTerms, Mknod, ReadDir, Return, SetAttr, Unlink};
+use crate::meta::ops::{Delegate, GetTerms, GiveWay, Mknod, ReadDir, Return, SetAttr, Unlink};
 use crate::meta::testing::{SET_NOTHING, name};
 use crate::meta::{Answer, Op};
 use crate::types::{Cookie, Kind, Object};
@@ -90,14 +90,27 @@ fn gives_way(op: &Op, at_leader: bool) {
     cluster.says_at(at, B, ToNode::Ask { id: 1, cred: Cred::ROOT, query: GetTerms {}.into(), keep: false });
     cluster.told(B);
     cluster.says_at(at, B, command(op.clone(), 2));
-    cluster.says_at(at, B, command(Return { dirs: Vec::new(), others: vec![FILES[0]] }.into(), 3));
+    cluster.says_at(at, B, command(Return { dirs: Vec::new(), others: vec![Ino(99)] }.into(), 3));
     cluster.pass(TICK_US);
     assert_eq!(cluster.told(B), [], "the command waits for the copy");
 
     let query = GetAttr { ino: FILES[0] }.into();
     cluster.says_at(node, A, ToNode::Ask { id: 9, cred: Cred::ROOT, query, keep: false });
+    if op.delegates().is_none() {
+        assert_eq!(cluster.told(B), [ToMount::Reclaim(vec![FILES[0]])], "nobody waits for the first return");
+    }
+    cluster.says_at(at, B, command(Return { dirs: Vec::new(), others: vec![FILES[0]] }.into(), 4));
+    cluster.pass(TICK_US);
     assert!(cluster.told(A).iter().any(|message| matches!(message, ToMount::Answer { id: 9, .. })), "{op:?} at {at}");
     let replies = |message| if let ToMount::Replies(replies) = message { replies } else { Vec::new() };
     assert_eq!(cluster.told(B).into_iter().flat_map(replies).next(), Some((2, Reply::Done(Answer::Unfinished))));
     assert_eq!(FILES.map(|file| cluster.machine(at).here.state.holder(file)), [None; 3]);
+}
+
+#[test]
+fn a_mount_that_sends_the_empty_command_of_nodes_loses_its_session() {
+    let (mut cluster, node, session) = with_files();
+    cluster.says_at(node, A, ToNode::Commands(vec![Command { op: GiveWay {}.into(), ..Cluster::mkdir(session, 5) }]));
+    cluster.pass(2 * TICK_US);
+    assert!(!cluster.machine(node).here.state.sessions().contains_key(&session));
 }
