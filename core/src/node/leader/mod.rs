@@ -285,8 +285,8 @@ impl Leader {
     }
 
     /// Extends all sessions' leases by the time for which this node was paused, because it could not hear from them.
-    pub(super) fn slept(&mut self, for_us: u64) {
-        self.heard.values_mut().for_each(|at| *at += for_us);
+    pub(super) fn slept(&mut self, for_us: u64, now: u64) {
+        self.heard.values_mut().for_each(|at| *at = now.min(*at + for_us));
     }
 
     /// Records a node's report of the sessions that are connected to it, and of its last walk.

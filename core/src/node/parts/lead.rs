@@ -66,7 +66,7 @@ impl Parts {
     /// stepped down, so that Raft has something ready.
     pub(in crate::node) fn tick_leader(&mut self, pause: Option<u64>, here: &mut Here, out: &mut Outbox) -> bool {
         if let (Some(pause), Some(leader)) = (pause, &mut self.leader) {
-            leader.slept(pause);
+            leader.slept(pause, here.mono());
         }
         if here.leads() && here.consensus.should_resign(here.mono()) {
             return here.consensus.step_down(WhyOver::DiskHangs);

@@ -21,6 +21,18 @@ fn a_silent_session_ends() {
     assert!(cluster.mounts.iter().any(|(_, _, m)| *m == ToMount::Gone { session }), "{:?}", cluster.mounts);
 }
 
+#[test]
+fn a_pause_does_not_lengthen_the_lease_of_a_session_that_is_heard_after_it() {
+    let mut cluster = Cluster::formed();
+    let leader = cluster.leader();
+    cluster.greet(leader);
+    cluster.now += 60_000_000;
+    cluster.mount_says(leader, ToNode::Alive);
+    cluster.pass(13_000_000);
+    assert_eq!(cluster.leader(), leader);
+    assert_eq!(cluster.machine(leader).status().sessions.len(), 0);
+}
+
 /// Seed 1200094: a late beat told the node how far the leader had been before the session was opened.
 #[test]
 fn a_node_that_lags_declares_no_live_session_over() {
