@@ -47,8 +47,12 @@ impl Gate {
         }
     }
 
-    pub(in crate::node) fn confirm_tokens(&mut self, out: &mut Outbox) {
+    /// Confirms the tokens that have come, and asks for the commit index if they need it.
+    pub(in crate::node) fn confirm_tokens(&mut self, here: &Here, out: &mut Outbox) {
         self.tokens.confirm(out);
+        if let Some(leader) = here.consensus.other_leader() {
+            self.tokens.catch_up(leader, here.consensus.committed(), here.mono(), out);
+        }
     }
 
     pub(in crate::node) fn tokens_came(&mut self, from: NodeId, tree: TreeId, parcel: Parcel, here: &Here) {

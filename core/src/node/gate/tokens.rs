@@ -20,6 +20,9 @@
 //! as long as the leader is sure to lead. Its mounts' leases end before its own. A node needs no lease to admit
 //! commands, because the leader checks in which tree they were admitted.
 //!
+//! **The commit index** reaches a follower with the next entry or heartbeat. So a token may come with a later index than
+//! the node knows to be committed. The node then renews its lease early, and the leader sends the index with its answer.
+//!
 //! Invariants:
 //! * while a mount's lease lasts, its node holds the tokens of all objects that the mount has copies of; or, at the
 //!   root, no other node has asked for them in this tree ([`Tokens::hear`]);
@@ -81,6 +84,8 @@ pub(super) struct Tokens {
     pub(super) until: u64,
     asked_at: u64,
     active_until: u64,
+    /// The highest index of the tokens that were granted in this step.
+    newest_stamp: u64,
     /// The number of exclusive grants that have come for each object, and that waiting commands have not taken yet.
     granted: BTreeMap<Ino, u32>,
     /// The number of requests for exclusive use of each object that no command waits for.
@@ -146,6 +151,7 @@ impl Tokens {
             until: 0,
             asked_at: 0,
             active_until: 0,
+            newest_stamp: 0,
             granted: BTreeMap::new(),
             unwanted: BTreeMap::new(),
             sharing: BTreeSet::new(),
@@ -209,7 +215,8 @@ impl Tokens {
             return false;
         }
         match self.vertex.want(ino, Mode::Shared) {
-            Wanted::Granted { .. } => {
+            Wanted::Granted { stamp, .. } => {
+                self.newest_stamp = self.newest_stamp.max(stamp);
                 self.shared(ino, 1, now);
                 true
             }
@@ -250,7 +257,8 @@ impl Tokens {
     /// Requests an exclusive use. Returns whether it has begun at once.
     pub(super) fn want(&mut self, ino: Ino, now: u64) -> bool {
         match self.vertex.want(ino, Mode::Exclusive) {
-            Wanted::Granted { .. } => {
+            Wanted::Granted { stamp, .. } => {
+                self.newest_stamp = self.newest_stamp.max(stamp);
                 self.used.insert(ino, now);
                 true
             }
@@ -366,6 +374,9 @@ impl Tokens {
     /// Carries out an output of the token algorithm. Returns whether it is an exclusive grant, for which commands may
     /// wait.
     pub(super) fn carry_out(&mut self, output: Output<NodeId>, now: u64, out: &mut Outbox) -> bool {
+        if let Output::Granted { stamp, .. } = output {
+            self.newest_stamp = self.newest_stamp.max(stamp);
+        }
         match output {
             Output::Send { edge, messages } => {
                 let tree = self.tree.id;
@@ -464,9 +475,20 @@ impl Tokens {
     /// Asks the leader for a longer lease, if somebody uses the lease.
     pub(super) fn renew(&mut self, leader: NodeId, now: u64, out: &mut Outbox) {
         if self.in_tree && now < self.active_until && now >= self.asked_at + RENEW_US {
-            self.asked_at = now;
-            out.send(leader, ToPeer::RenewNode { tree: self.tree.id, sent: now });
+            self.ask(leader, now, out);
         }
+    }
+
+    /// Asks the leader for its commit index, if a token has just come with a later one than this.
+    pub(super) fn catch_up(&mut self, leader: NodeId, committed: u64, now: u64, out: &mut Outbox) {
+        if std::mem::take(&mut self.newest_stamp) > committed {
+            self.ask(leader, now, out);
+        }
+    }
+
+    fn ask(&mut self, leader: NodeId, now: u64, out: &mut Outbox) {
+        self.asked_at = now;
+        out.send(leader, ToPeer::RenewNode { tree: self.tree.id, sent: now });
     }
 
     /// Extends this node's lease as the leader has answered. The lease counts from when this node asked.

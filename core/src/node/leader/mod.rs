@@ -367,6 +367,10 @@ impl Leader {
                 self.heard.remove(session);
                 self.orphans.session_ended(*session);
             }
+            // A mount hears of its lock when its own node has applied the entry.
+            Effect::LocksCame(tickets) => {
+                self.tells_commit.extend(tickets.iter().filter_map(|(session, _)| self.routes.get(session)))
+            }
             Effect::MoreLocksToRelease(session) => self.queue.push(Item::EndSession(*session)),
             Effect::Inline { ino, start, end } => self.merging.note_inline(*ino, *start, *end, now),
             Effect::NotMerged(merge) => self.merging.note_again(merge, now),

@@ -152,7 +152,9 @@ impl Parts {
         }
         self.gate.answer_drafted(here, out);
         self.gate.answer_offers(here, out);
-        self.gate.confirm_tokens(out);
+        // A draft that was read again may have asked for further tokens.
+        self.gate.pass_tokens(here, out);
+        self.gate.confirm_tokens(here, out);
         self.mounts.tell_whose_locks_came(out);
     }
 

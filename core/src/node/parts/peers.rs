@@ -48,7 +48,10 @@ impl Parts {
                     here.consensus.gave_lease(until);
                 }
             }
-            ToPeer::RenewNode { tree, sent } => self.renew_node(from, tree, sent, here, out),
+            ToPeer::RenewNode { tree, sent } => {
+                self.renew_node(from, tree, sent, here, out);
+                return Next::Drive;
+            }
             ToPeer::Claim(session) if here.may_read() => out.send(from, ToPeer::Claimed { session, applied }),
             ToPeer::Claimed { session, applied } => {
                 self.mounts.claimed(session, applied);
@@ -105,12 +108,14 @@ impl Parts {
         }
     }
 
-    /// Renews a node's lease on its tokens, up to the time until which this node is sure to lead.
+    /// Renews a node's lease on its tokens, up to the time until which this node is sure to lead. The node also gets the
+    /// commit index, for which its tokens may wait.
     fn renew_node(&mut self, node: NodeId, id: TreeId, sent: u64, here: &mut Here, out: &mut Outbox) {
         let Some(until) = self.gate.lease_for_node(here) else { return };
         let tree = self.gate.tree();
         if self.leader.as_mut().is_some_and(|leader| leader.renew_node(node, id, until, tree)) {
             here.consensus.gave_lease(until);
+            here.consensus.send_append(node);
             out.send(node, ToPeer::NodeLease { tree: id, sent, lasts: until - here.mono() });
         }
     }

@@ -1,8 +1,8 @@
-//! Locks that an operator breaks, and how their holders hear of it.
+//! How mounts hear that a lock has come to them, or that an operator has broken one.
 
 use super::*;
 use crate::meta::locks::{FileLock, LockKind};
-use crate::meta::ops::{BreakLocks, ForgetBroken, Lock, SetAttr};
+use crate::meta::ops::{BreakLocks, ForgetBroken, Lock, SetAttr, Unlock};
 use crate::meta::testing::SET_NOTHING;
 use crate::types::Errno;
 
@@ -95,4 +95,20 @@ fn only_the_leader_breaks_locks_and_no_mount_does() {
     assert_eq!(cluster.broke(), Vec::<Vec<FileLock>>::new());
     let chmod = SetAttr { mode: Some(0o700), ..SET_NOTHING };
     assert!(matches!(cluster.reply_to(leader, session, 3, chmod.into()), Reply::Done(_)));
+}
+
+#[test]
+fn a_mount_at_a_follower_hears_of_its_lock_before_the_next_heartbeat() {
+    const B: Conn = Conn(32);
+    let mut cluster = tokens::in_a_tree(3);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let (holder, waiter) = (cluster.attach_at(leader, B), cluster.join(follower, None));
+    let command = |op, number| ToNode::Commands(vec![Command { op, ..Cluster::mkdir(holder, number) }]);
+    let Op::Lock(wanted @ Lock { ino, owner, kind, start, end, .. }) = lock() else { unreachable!() };
+    cluster.says_at(leader, B, command(lock(), 1));
+    let queued = cluster.reply_to(follower, waiter, 1, Lock { ticket: Some(5), ..wanted }.into());
+    assert_eq!(queued, Reply::Done(Answer::Queued));
+    cluster.mounts.clear();
+    cluster.says_at(leader, B, command(Unlock { ino, owner, kind, start, end }.into(), 2));
+    assert!(matches!(cluster.told(A)[..], [ToMount::LockCame { .. }]));
 }

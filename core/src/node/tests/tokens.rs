@@ -410,3 +410,13 @@ fn unused_tokens_go_back_in_steps() {
     }
     assert_eq!(before, 0);
 }
+
+#[test]
+fn a_token_can_be_used_before_the_next_heartbeat() {
+    let (mut cluster, [leader, _, node]) = in_a_chain();
+    let session = cluster.attach_at(leader, B);
+    cluster.attach_at(node, A);
+    assert!(cluster.makes(leader, B, session, 1).1);
+    assert!(cluster.machine(node).status().committed < cluster.machine(leader).status().committed);
+    assert_eq!([(); 2].map(|()| cluster.look_at(node, A)), [(0, true), (1, false)]);
+}
