@@ -99,10 +99,9 @@ impl MountMachine {
         if let [one, other] = op.names()[..]
             && held.contains(&one.0) != held.contains(&other.0)
         {
-            let names = if held.contains(&one.0) { [one, other] } else { [other, one] };
-            let [own, shared] = names.map(|(dir, name)| Object::Entry(dir, name.clone()));
-            if !self.with_kernel(|kernel, mount| kernel.lets_move(&own, &shared, mount)) {
-                self.delegations.give_up(own.ino(), self.now);
+            let [(own, _), (dir, name)] = if held.contains(&one.0) { [one, other] } else { [other, one] };
+            if !self.with_kernel(|kernel, mount| kernel.lets_move(op, &Object::Entry(dir, name.clone()), mount)) {
+                self.delegations.give_up(own, self.now);
                 return false;
             }
         }

@@ -132,6 +132,11 @@ impl MountMachine {
         self.delegations.loading.page = names;
     }
 
+    /// Lets the kernel keep names where mounts collide. The simulator would otherwise try few recalls of such names.
+    pub fn ignore_disputes(&mut self) {
+        self.kernel.ignore_disputes();
+    }
+
     /// Sets which calls wait for the disks. After a change to [`Durable::Op`], all delegations are returned.
     pub fn set_durable(&mut self, durable: Durable) {
         self.delegations.durable = durable;

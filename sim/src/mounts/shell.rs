@@ -68,6 +68,9 @@ impl Shell {
             // Most directories count as large, and take several pages.
             machine.set_names_at_once(2);
         }
+        if nonce % 11 > 3 {
+            machine.ignore_disputes();
+        }
         self.incarnation += 1;
         self.frozen_until = 0;
         self.heard = scene.now;

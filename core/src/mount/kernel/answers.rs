@@ -41,23 +41,15 @@ impl Kernel {
     pub(crate) fn learn(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
         if let Ok(End::Done(done)) = outcome {
             self.locations.learn(&running.call, done);
-            self.pass_dispute_on(&running.call, done, mount);
+            if let Some(new) = done.attr().filter(|found| is_new_shared_directory(found, mount)) {
+                self.disputes.extend_to(new.ino);
+            }
         }
         let valid = self.validity(running, outcome, mount);
         if let (Ok(End::Done(Done::Answer(answer))), 1..) = (outcome, valid.attr) {
             self.show_directories(answer, running);
         }
         valid
-    }
-
-    /// Extends the dispute of a call's directory to a new one that the call has found or made there.
-    fn pass_dispute_on(&mut self, call: &Call, done: &Done, mount: &Context<'_>) {
-        if let Some(found) = done.attr().filter(|found| found.kind == Kind::Directory)
-            && i128::from(mount.now) - mount.copies.lease.date.time_of(found.btime) < i128::from(NEW_US)
-            && let Some(dir) = call.about()
-        {
-            self.disputes.pass_on(dir, found.ino);
-        }
     }
 
     /// Notes the directories whose attributes are on their way to the calling thread.
@@ -119,6 +111,7 @@ impl Kernel {
         let longest = match self.disputes.have(name.ino()) {
             false => longest(name, copies, now),
             true if self.disputes.count_lookup(name) => NAME_US,
+            // A recall would have to wait for attributes too, if the kernel drops them with their name.
             true => return Valid::default(),
         };
         match found {
@@ -180,4 +173,10 @@ impl Kernel {
 /// Returns for how long the kernel may know a name: the longer, the longer nobody has asked the name back.
 fn longest(name: &Object, copies: &mut Copies, now: u64) -> u64 {
     copies.cache.use_copy(name, now).map_or(NAME_US, |times| NAME_US.max((now - times.since) / 2))
+}
+
+fn is_new_shared_directory(attr: &Attr, mount: &Context<'_>) -> bool {
+    attr.kind == Kind::Directory
+        && i128::from(mount.now) - mount.copies.lease.date.time_of(attr.btime) < i128::from(NEW_US)
+        && !mount.copies.cache.is_own(&Object::Rights(attr.ino))
 }

@@ -4,6 +4,7 @@
 //! an object by the usual rules. The mount also recalls these copies by itself: before a change, and before the return,
 //! unless it has handed them over to its node.
 
+use super::own::moves_to;
 use super::{Context, Kernel, Programs};
 use crate::meta::Op;
 use crate::meta::ops::Replay;
@@ -76,10 +77,10 @@ impl Kernel {
         (writes_back || truncates) && self.pages.may_have(ino, programs)
     }
 
-    /// Whether a name may be moved from a delegated directory to a shared one. The kernel takes the name's time along,
-    /// so the node must know of a copy of the new name.
-    pub(crate) fn lets_move(&self, from: &Object, to: &Object, mount: &mut Context<'_>) -> bool {
-        let until = self.known_until(from, mount.copies).unwrap_or(0);
+    /// Whether a rename may change this name in a shared directory, and another in a delegated one. The kernel takes a
+    /// name's time along, so the node must know of a copy of the new name.
+    pub(crate) fn lets_move(&self, op: &Op, to: &Object, mount: &mut Context<'_>) -> bool {
+        let until = moves_to(op, to).and_then(|from| self.known_until(&from, mount.copies)).unwrap_or(0);
         let copy = mount.copies.cache.get_mut(to).map(|held| held.times.until = held.times.until.max(until));
         copy.is_some() || until <= mount.now
     }

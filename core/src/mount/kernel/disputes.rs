@@ -9,6 +9,7 @@
 //! Workers that share a queue would wait like this for every file. So a directory is *disputed* for a while if one of its
 //! names is recalled during a change, and the kernel gets no time for names there. The mount still answers from its
 //! copies, which it can give back at any moment. A name that programs use all the time gets the shortest time.
+//! New directories count as disputed meanwhile, because programs that build one tree meet in each of them.
 //!
 //! Invariant: a dispute only shortens the kernel's times, so a wrong decision never causes a wrong answer.
 
@@ -23,8 +24,11 @@ const NAMES_MAX: usize = 4_096;
 
 #[derive(Default)]
 pub(super) struct Disputes {
+    pub(super) are_ignored: bool,
     /// The end of each directory's dispute.
     until: BTreeMap<Ino, u64>,
+    /// The end of the latest dispute, while it lasts.
+    latest: Option<u64>,
     lookups: BTreeMap<Object, usize>,
 }
 
@@ -32,14 +36,14 @@ impl Disputes {
     /// Notes the recall of a name. `is_locked`: a call of this mount changes names in that directory.
     pub(super) fn recalled(&mut self, name: &Object, is_locked: bool, now: u64) {
         self.lookups.remove(name);
-        if is_locked {
-            self.until.insert(name.ino(), now + DISPUTED_US);
+        if is_locked && !self.are_ignored {
+            self.until.insert(name.ino(), *self.latest.insert(now + DISPUTED_US));
         }
     }
 
-    /// Extends a dispute to a new subdirectory, where the same programs will probably meet next.
-    pub(super) fn pass_on(&mut self, dir: Ino, new: Ino) {
-        if let Some(&until) = self.until.get(&dir) {
+    /// Extends the latest dispute to a new directory.
+    pub(super) fn extend_to(&mut self, new: Ino) {
+        if let Some(until) = self.latest {
             self.until.entry(new).or_insert(until);
         }
     }
@@ -56,7 +60,8 @@ impl Disputes {
     /// Counts a lookup in a disputed directory. Returns whether the kernel may keep the name.
     pub(super) fn count_lookup(&mut self, name: &Object) -> bool {
         if self.lookups.len() >= NAMES_MAX {
-            self.lookups.clear();
+            self.lookups.values_mut().for_each(|lookups| *lookups /= 2);
+            self.lookups.retain(|_, lookups| *lookups > 0);
         }
         let lookups = self.lookups.entry(name.clone()).or_default();
         *lookups += 1;
@@ -64,6 +69,7 @@ impl Disputes {
     }
 
     pub(super) fn sweep(&mut self, now: u64) {
+        self.latest.take_if(|until| now >= *until);
         self.until.retain(|_, until| now < *until);
         self.lookups.retain(|name, _| self.until.contains_key(&name.ino()));
     }
@@ -84,14 +90,15 @@ mod tests {
     }
 
     #[test]
-    fn a_dispute_ends_together_with_those_of_its_new_subdirectories() {
+    fn a_dispute_extends_to_new_directories_while_it_lasts() {
         let (mut disputes, dirs) = (Disputes::default(), [2, 3, 4, 5].map(Ino));
         disputes.recalled(&Object::Entry(dirs[0], Name::first()), true, 0);
-        disputes.pass_on(dirs[0], dirs[1]);
-        disputes.pass_on(dirs[2], dirs[3]);
+        dirs[1..3].iter().for_each(|dir| disputes.extend_to(*dir));
+        disputes.end(dirs[2]);
         disputes.sweep(DISPUTED_US - 1);
         assert_eq!(dirs.map(|dir| disputes.have(dir)), [true, true, false, false]);
         disputes.sweep(DISPUTED_US);
+        disputes.extend_to(dirs[3]);
         assert_eq!(dirs.map(|dir| disputes.have(dir)), [false; 4]);
     }
 }

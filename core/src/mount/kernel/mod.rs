@@ -94,6 +94,10 @@ impl Kernel {
         self.listings.leaves_out_subdirectories = !expires;
     }
 
+    pub(super) fn ignore_disputes(&mut self) {
+        self.disputes.are_ignored = true;
+    }
+
     /// Whether something is to be done soon, so that the shell should tick faster.
     pub(super) fn is_waiting(&self, lease_ends: bool) -> bool {
         !self.leaving.is_empty() || self.locations.is_waiting() || lease_ends && !self.pages.are_none()
@@ -133,14 +137,12 @@ impl Kernel {
         self.give_back_rights(mount);
     }
 
-    /// Returns until when the kernel may come to know a name by a rename under way: it does if it knows the other name
-    /// of that rename.
+    /// Returns until when the kernel may come to know a name by a rename under way: it does if it knows the name that is
+    /// moved there.
     fn comes_with_a_reply(&self, object: &Object, mount: &Context<'_>) -> u64 {
         let Object::Entry(dir, name) = object else { return 0 };
-        let known =
-            |(dir, name): (Ino, &Name)| self.known_until(&Object::Entry(dir, name.clone()), mount.copies).unwrap_or(0);
         let its = mount.commands.ops().filter(|op| op.names().contains(&(*dir, name)));
-        its.flat_map(|op| op.names()).map(known).max().unwrap_or(0)
+        its.filter_map(|op| self.known_until(&own::moves_to(op, object)?, mount.copies)).max().unwrap_or(0)
     }
 
     /// Returns until when the kernel may know a name that is held or leaving.

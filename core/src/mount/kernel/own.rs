@@ -14,6 +14,7 @@
 //! the mount takes no copies of them until the command is answered.
 
 use super::{Context, Kernel, owners};
+use crate::meta::ops::RenameHow;
 use crate::meta::{Memory, Op};
 use crate::mount::call::CallId;
 use crate::mount::copies::{Copies, Held, Origin};
@@ -39,6 +40,14 @@ fn changes(op: &Op, copies: &Copies) -> Vec<(Ino, bool)> {
 
 fn names_of(op: &Op) -> impl Iterator<Item = Object> {
     op.names().into_iter().map(|(dir, name)| Object::Entry(dir, name.clone()))
+}
+
+/// Returns the name whose time the kernel gives to this one, if the operation moves something here.
+pub(super) fn moves_to(op: &Op, name: &Object) -> Option<Object> {
+    let Op::Rename(rename) = op.plain() else { return None };
+    let (old, new) =
+        (Object::Entry(rename.dir, rename.name.clone()), Object::Entry(rename.new_dir, rename.new_name.clone()));
+    if *name == new { Some(old) } else { (*name == old && rename.how == RenameHow::Exchange).then_some(new) }
 }
 
 /// Tells the node of copies that the mount has dropped, except for the names of a rename under way. The node has to keep
@@ -120,6 +129,8 @@ impl Kernel {
         let Some(until) = until else { return };
         let found: Vec<Ino> = names.iter().filter_map(|name| mount.copies.cache.found_by(name)).collect();
         for name in &names {
+            let until =
+                if moves_to(op, name).is_some() { until } else { self.known_until(name, mount.copies).unwrap_or(0) };
             if let Some(leaving) = self.leaving.get_mut(name) {
                 leaving.until = leaving.until.max(until);
             } else if mount.copies.cache.holds(name) || until > mount.now {

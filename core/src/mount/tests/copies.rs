@@ -498,6 +498,26 @@ fn after_a_rename_the_new_name_is_the_kernels_for_as_long_as_the_old_one_was() {
     assert_eq!(s.forgets(), [Forget::Name(Ino::ROOT, name("g"))]);
 }
 
+#[test]
+fn only_an_exchange_gives_the_old_name_the_time_of_the_new_one() {
+    for how in [RenameHow::Replace, RenameHow::Exchange] {
+        for is_answered in [false, true] {
+            let mut s = Script::leased(&lookup("g"));
+            s.learn(&lookup("g"), of_name("g"));
+            s.call(Call::Do(
+                Rename { dir: Ino::ROOT, name: name("f"), new_dir: Ino::ROOT, new_name: name("g"), how }.into(),
+            ));
+            if is_answered {
+                s.done(1);
+            }
+            s.out.clear();
+            let old = Object::Entry(Ino::ROOT, name("f"));
+            s.says(ToMount::Recall(vec![old.clone()]));
+            assert_eq!(s.told() == [ToNode::Returned(vec![old])], how == RenameHow::Replace);
+        }
+    }
+}
+
 /// Seed 9011296: the name went back before the reply to the own rename was there. With the reply the mount took the
 /// name for its own again, and the node did not know that.
 #[test]
