@@ -52,7 +52,7 @@ use leaving::Leaving;
 use listings::Listings;
 use locations::Locations;
 use lookups::Lookups;
-use owners::Owners;
+use owners::{Owners, Unrecorded};
 use pages::Pages as KernelPages;
 use parents::Parents;
 use std::collections::BTreeMap;
@@ -75,6 +75,7 @@ pub(super) struct Kernel {
     disputes: Disputes,
     lookups: Lookups,
     owners: Owners,
+    unrecorded: Unrecorded,
     parents: Parents,
     /// The objects that this mount itself changed a moment ago, and when the last reply came.
     changed: BTreeMap<Ino, u64>,
@@ -172,6 +173,9 @@ impl Kernel {
         };
         if until <= mount.now {
             return false;
+        }
+        if let (Object::Entry(..), Some(found)) = (object, held.found()) {
+            self.unrecorded.note(object, (found, until));
         }
         let (not_before, names) = (held.times.sure_until, held.names.into_vec());
         let leaving = Leaving {
@@ -324,6 +328,7 @@ impl Kernel {
         self.in_doubt.retain(|_, call| mount.commands.of(*call).is_some());
         self.listings.sweep(mount.now);
         self.disputes.sweep(mount.now);
+        self.unrecorded.sweep(mount.now);
         self.pages.tick_mapped(mount.now);
         self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
         let mut files = mount.programs.handles.showing_pages();

@@ -127,15 +127,20 @@ impl Kernel {
         let names: Vec<Object> = names_of(op).collect();
         let until = names.iter().filter_map(|name| self.known_until(name, mount.copies)).max();
         let Some(until) = until else { return };
-        let found: Vec<Ino> = names.iter().filter_map(|name| mount.copies.cache.found_by(name)).collect();
+        let found = Vec::from_iter(names.iter().flat_map(|name| self.unrecorded.found_by(name, mount.copies)));
         for name in &names {
+            // A name in a delegated directory gets its new record at once.
+            let is_own = mount.copies.cache.is_own(name);
+            if !is_own {
+                found.iter().for_each(|found| self.unrecorded.note(name, *found));
+            }
             let until =
                 if moves_to(op, name).is_some() { until } else { self.known_until(name, mount.copies).unwrap_or(0) };
             if let Some(leaving) = self.leaving.get_mut(name) {
                 leaving.until = leaving.until.max(until);
             } else if mount.copies.cache.holds(name) || until > mount.now {
                 let mut held = Held::known_until(until, mount.now);
-                held.origin = if mount.copies.cache.is_own(name) { Origin::Own } else { Origin::Node };
+                held.origin = if is_own { Origin::Own } else { Origin::Node };
                 mount.copies.cache.insert(name.clone(), held);
             }
         }
@@ -146,8 +151,8 @@ impl Kernel {
 
     /// Notes that the kernel may know these objects by any of these names. A recall that waits for one of the names
     /// waits for all.
-    fn names_moved(&mut self, names: &[Object], found: &[Ino], until: u64, mount: &mut Context<'_>) {
-        for ino in found {
+    fn names_moved(&mut self, names: &[Object], found: &[(Ino, u64)], until: u64, mount: &mut Context<'_>) {
+        for (ino, _) in found {
             names.iter().for_each(|name| owners::leads_to(mount.copies, name, *ino, until, mount.now));
         }
         let mut waited_for = false;

@@ -61,6 +61,31 @@ impl Owners {
     }
 }
 
+/// The objects that the kernel may find by names whose records are gone, each with the end of that time. A rename takes
+/// such a name along, and the object's rights then have to wait for the new one.
+#[derive(Default)]
+pub(super) struct Unrecorded(BTreeMap<(Object, Ino), u64>);
+
+impl Unrecorded {
+    pub(super) fn note(&mut self, name: &Object, (found, until): (Ino, u64)) {
+        let known = self.0.entry((name.clone(), found)).or_default();
+        *known = until.max(*known);
+    }
+
+    /// Returns the objects that the kernel may find by a name, with or without a record, and until when.
+    pub(super) fn found_by(&self, name: &Object, copies: &Copies) -> Vec<(Ino, u64)> {
+        if let (Some(found), Some(times)) = (copies.cache.found_by(name), copies.cache.times(name)) {
+            return vec![(found, times.until)];
+        }
+        let all = self.0.range((name.clone(), Ino(0))..=(name.clone(), Ino(u64::MAX)));
+        all.map(|((_, found), until)| (*found, *until)).collect()
+    }
+
+    pub(super) fn sweep(&mut self, now: u64) {
+        self.0.retain(|_, until| now < *until);
+    }
+}
+
 /// Returns until when the kernel may keep a name, and the attributes that come with it; 0 if not at all. Recalls send
 /// notices for `late` longer.
 pub(super) fn let_kernel_keep_entry(

@@ -72,8 +72,12 @@ pub(super) fn lookup(text: &str) -> Query {
     Lookup { dir: Ino::ROOT, name: LookupName::Name(name(text)) }.into()
 }
 
+fn rename(old: &str, new: &str, how: RenameHow) -> Op {
+    Rename { dir: Ino::ROOT, name: name(old), new_dir: Ino::ROOT, new_name: name(new), how }.into()
+}
+
 fn rename_f_to_g() -> Op {
-    Rename { dir: Ino::ROOT, name: name("f"), new_dir: Ino::ROOT, new_name: name("g"), how: RenameHow::Replace }.into()
+    rename("f", "g", RenameHow::Replace)
 }
 
 impl Script {
@@ -421,6 +425,18 @@ fn an_owner_changes_though_the_name_is_being_renamed() {
 }
 
 #[test]
+fn an_owner_changes_when_the_kernel_has_lost_the_name_of_a_second_rename() {
+    let mut s = Script::leased(&lookup("f"));
+    s.learn(&lookup("f"), of_name("f"));
+    for (number, old, new) in [(1, "f", "g"), (2, "g", "h")] {
+        s.call(Call::Do(rename(old, new, RenameHow::Replace)));
+        s.done(number);
+    }
+    s.says(ToMount::Recall(vec![RIGHTS]));
+    assert!(s.forgets().contains(&Forget::UsedName(Ino::ROOT, name("h"))));
+}
+
+#[test]
 fn an_own_change_waits_for_no_recall() {
     let mut s = Script::leased(&stat());
     s.learn(&stat(), of_file());
@@ -504,9 +520,7 @@ fn only_an_exchange_gives_the_old_name_the_time_of_the_new_one() {
         for is_answered in [false, true] {
             let mut s = Script::leased(&lookup("g"));
             s.learn(&lookup("g"), of_name("g"));
-            s.call(Call::Do(
-                Rename { dir: Ino::ROOT, name: name("f"), new_dir: Ino::ROOT, new_name: name("g"), how }.into(),
-            ));
+            s.call(Call::Do(rename("f", "g", how)));
             if is_answered {
                 s.done(1);
             }
