@@ -16,7 +16,7 @@ mod workloads;
 
 use baton::{Baton, Distance};
 use baton_tests::harness::{Memfs, Up, folder};
-use clap::Parser;
+use clap::{ArgGroup, Parser};
 use processors::await_quiet;
 use report::Column;
 use std::io;
@@ -28,6 +28,7 @@ use workloads::{Place, Sizes, WORKLOADS};
 
 /// Compares file systems on small workloads; the first name is the measure for the others.
 #[derive(Parser)]
+#[command(group = ArgGroup::new("script").conflicts_with_all(["json", "verbose"]))]
 struct Arguments {
     /// How many files, directories or operations a workload takes; the slow ones take a fraction.
     #[arg(long, default_value_t = 1000)]
@@ -44,19 +45,22 @@ struct Arguments {
     #[arg(long)]
     json: bool,
     /// Time tar, cp, git, rm, sqlite3, cc and chmod on a tree of N files, instead of single operations.
-    #[arg(long, conflicts_with_all = ["json", "verbose"])]
+    #[arg(long, group = "script")]
     programs: bool,
     /// Time ls, grep, find, git status and dd on files that the other mount has made: N, 30 N and 5 N of them.
-    #[arg(long, conflicts_with_all = ["json", "verbose", "programs"])]
+    #[arg(long, group = "script")]
     reading: bool,
     /// Time repeated walks through 20 N files. Compare caches of several sizes with `--with-baton=cache=SIZE`.
-    #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "postgresql"])]
+    #[arg(long, group = "script")]
     walking: bool,
     /// Time programs that change N existing files, or write beside them: git checkout, sed -i, gzip and others.
-    #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "walking", "postgresql"])]
+    #[arg(long, group = "script")]
     editing: bool,
+    /// Time programs on both mounts that work on the same N files at once, like the workers of a queue.
+    #[arg(long, group = "script")]
+    sharing: bool,
     /// Time PostgreSQL: a new database, and N commits of one client. As root, the server runs as another user.
-    #[arg(long, conflicts_with_all = ["json", "verbose", "programs", "reading", "with_memfs"])]
+    #[arg(long, group = "script", conflicts_with = "with_memfs")]
     postgresql: bool,
     /// Show the median and the 99th percentile of one operation's time as well.
     #[arg(long)]
@@ -156,6 +160,7 @@ fn run(arguments: Arguments) -> io::Result<bool> {
         (arguments.reading, programs::READING),
         (arguments.walking, programs::WALKING),
         (arguments.editing, programs::EDITING),
+        (arguments.sharing, programs::SHARING),
         (arguments.postgresql, programs::POSTGRESQL),
     ];
     if let Some((_, script)) = scripts.into_iter().find(|(is_chosen, _)| *is_chosen) {

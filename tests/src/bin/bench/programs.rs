@@ -77,6 +77,20 @@ pub(crate) const EDITING: Script = &[
     ("grep -r, other mount", "grep -r line $OTHER/7/*"),
 ];
 
+/// Programs on both mounts work on the same N files at once.
+pub(crate) const SHARING: Script = &[
+    ("make the files", "for d in 1 2 3 4; do mkdir $d; seq $N | split -l 1 -a 5 - $d/; done; mkdir 5 a b"),
+    ("pause, recall", "sleep 1; ls -l $OTHER; sleep 1"),
+    ("take jobs", "both 'mv 1/* $ME 2>&1 || :'; test $(cat [ab]/* | wc -l) = $N"),
+    ("rm -f", "both 'rm -f 2/*'"),
+    ("replace each file", "both 'for f in 3/*; do echo new > 3/.$ME; mv 3/.$ME $f; done'"),
+    ("chmod beside a reader", "for i in 1 2 3; do cat $OTHER/4/*; done & chmod g+w 4/*; wait $!"),
+    ("mkdir -p", "both 'mkdir -p $(seq -f 5/%g/below $N)'"),
+];
+
+/// The function of [`SHARING`] that runs a line on both mounts.
+const BOTH: &str = r#"both() { (cd $OTHER; ME=b; eval "$1") & ME=a; eval "$1"; wait $!; };"#;
+
 /// One client commits to PostgreSQL. The time of a `serving` line includes the server's start and end.
 pub(crate) const POSTGRESQL: Script = &[
     ("initdb", "mkdir db; chown $PGUID db; as_server initdb -D db -A trust -U bench --no-locale"),
@@ -144,6 +158,8 @@ impl Programs {
         if script == POSTGRESQL {
             let server = postgresql().ok_or_else(|| io::Error::other("PostgreSQL is not installed"))?;
             definitions = format!("PATH='{}':$PATH{SERVER}", server.display());
+        } else if script == SHARING {
+            definitions = BOTH.into();
         }
         let costs = vec![vec![Vec::new(); script.len()]; sets];
         let programs = Programs { script, sizes, input: tempfile::tempdir()?, definitions, costs };

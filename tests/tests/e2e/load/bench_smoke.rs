@@ -55,6 +55,7 @@ fn whole_programs_are_timed() {
         ("--programs", "--with-up", "untar"),
         ("--reading", &local, "git status, again"),
         ("--editing", &local, "gzip"),
+        ("--sharing", "--with-up", "take jobs"),
     ] {
         let output = bench(&[mode, set]);
         assert!(String::from_utf8_lossy(&output.stdout).contains(row), "{output:?}");
