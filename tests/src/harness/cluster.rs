@@ -112,12 +112,16 @@ impl Cluster {
         self.wait_formed();
     }
 
-    /// Returns a metric that a node serves. The node must have been told to serve metrics.
-    pub fn metric(&self, id: u64, name: &str) -> u64 {
+    /// Returns a node's page of metrics. The node must have been told to serve it.
+    pub fn metrics(&self, id: u64) -> String {
         let process = self.node(id).process.as_ref().expect("a node that runs");
-        let page = eventually("a node says where its metrics are", Duration::from_secs(20), || {
+        eventually("a node says where its metrics are", Duration::from_secs(20), || {
             process.said().contains("metrics at ").then(|| metrics(&process.said()))
-        });
+        })
+    }
+
+    pub fn metric(&self, id: u64, name: &str) -> u64 {
+        let page = self.metrics(id);
         let line = page.lines().find(|line| line.starts_with(&format!("{name}{{"))).expect("the metric");
         line.rsplit(' ').next().and_then(|value| value.parse().ok()).expect("a number")
     }

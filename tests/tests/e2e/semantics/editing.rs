@@ -7,7 +7,7 @@ use rustix::fs::{OFlags, XattrFlags, listxattr, removexattr, setxattr};
 use std::fs;
 use std::io::Write;
 
-const FILES: u64 = 240;
+pub(super) const FILES: u64 = 240;
 
 /// Runs a script among numbered files of another mount, until it waits for the nodes far less often than once for each.
 /// `check` has to succeed on the other mount afterwards.
@@ -28,7 +28,7 @@ fn waits_seldom(cluster: &Cluster, script: &str, check: &str) {
 }
 
 /// Makes a directory of numbered files that no mount holds, and returns its name.
-fn existing_files(cluster: &Cluster, maker: &Mount) -> String {
+pub(super) fn existing_files(cluster: &Cluster, maker: &Mount) -> String {
     let dir = fs::read_dir(maker.dir()).unwrap().count().to_string();
     sh(&maker.folder(&dir), &format!("for f in $(seq {FILES}); do echo old > $f; done"));
     sh(cluster.mount_by(&[cluster.leader()]).dir(), &format!("ls -l {dir}"));

@@ -15,6 +15,7 @@ mod parents;
 mod posix_suites;
 mod programs;
 mod recovery;
+mod sharing;
 mod sizes;
 
 use std::time::Duration;

@@ -1,0 +1,78 @@
+//! Programs on two mounts that work on the same names do not wait for the end of their kernels' times again and again.
+
+use super::TRIES_FOR;
+use super::ahead::mount;
+use super::editing::{FILES, existing_files};
+use baton_tests::harness::{Cluster, eventually_ok, folder, go_first};
+use std::fs::{self, Permissions};
+use std::io::ErrorKind;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Barrier;
+use std::time::{Duration, Instant};
+
+/// The kernel keeps a name for a little longer than this, at the least.
+const STALL: Duration = Duration::from_millis(80);
+
+/// Tries to take each of the first jobs together with another worker. Returns the numbers of its jobs and of its stalls.
+fn take_jobs(queue: &Path, worker: usize, jobs: usize, together: &Barrier) -> [usize; 2] {
+    let attempts = Vec::from_iter((1..=jobs).map(|job| {
+        together.wait();
+        let began = Instant::now();
+        let outcome = fs::rename(queue.join(job.to_string()), queue.join(format!("{job}.{worker}")));
+        (outcome.map_err(|error| error.kind()), began.elapsed())
+    }));
+    assert!(attempts.iter().all(|(outcome, _)| matches!(outcome, Ok(()) | Err(ErrorKind::NotFound))), "{attempts:?}");
+    let taken = attempts.iter().filter(|(outcome, _)| outcome.is_ok()).count();
+    [taken, attempts.iter().filter(|(_, took)| *took > STALL).count()]
+}
+
+#[test]
+fn workers_take_each_job_of_a_queue_once_and_seldom_stall() {
+    const JOBS: usize = 60;
+    go_first();
+    let cluster = Cluster::start();
+    let (maker, together) = (cluster.mount(), &Barrier::new(2));
+    for other in [cluster.leader(), cluster.follower()] {
+        let mounts = [cluster.leader(), other].map(|node| mount(cluster.address(node), "fsync,stay"));
+        eventually_ok(TRIES_FOR, || {
+            let dir = existing_files(&cluster, &maker);
+            let queues = &mounts.each_ref().map(|mount| mount.path(&dir));
+            queues.iter().for_each(|queue| assert_eq!(fs::read_dir(queue).unwrap().count() as u64, FILES));
+            let [[taken, stalls], [taken_by_other, _]] = std::thread::scope(|scope| {
+                let workers =
+                    [0, 1].map(|worker| scope.spawn(move || take_jobs(&queues[worker], worker, JOBS, together)));
+                workers.map(|worker| worker.join().unwrap())
+            });
+            assert_eq!(taken + taken_by_other, JOBS);
+            (stalls <= 3).then_some(()).ok_or(format!("{stalls} stalls"))
+        });
+    }
+    cluster.assert_sound();
+}
+
+#[test]
+fn a_change_that_gives_way_to_a_return_is_made_afterwards() {
+    go_first();
+    let cluster = Cluster::start_told(&[(); 3].map(|()| folder("node")), &["--metrics", "127.0.0.1:0"]);
+    let given_way =
+        || String::from_iter(cluster.metrics(cluster.leader()).lines().filter(|line| line.contains("GiveWay")));
+    for node in [cluster.leader(), cluster.follower()] {
+        let [editor, reader] = [(); 2].map(|()| mount(cluster.address(node), "fsync,stay"));
+        let before = given_way();
+        eventually_ok(TRIES_FOR, || {
+            let dir = existing_files(&cluster, &reader);
+            let [edited, read] = [&editor, &reader].map(|mount| mount.path(&dir));
+            [&edited, &read].iter().for_each(|dir| assert_eq!(fs::read_dir(dir).unwrap().count() as u64, FILES));
+            let chmod = |file: u64| fs::set_permissions(edited.join(file.to_string()), Permissions::from_mode(0o600));
+            let mode = |file: u64| fs::metadata(read.join(file.to_string())).unwrap().permissions().mode() & 0o777;
+            std::thread::scope(|scope| {
+                let editing = scope.spawn(|| (1..=FILES).try_for_each(chmod).unwrap());
+                (0..).take_while(|_| !editing.is_finished()).for_each(|turn| _ = mode(1 + turn * 77 % FILES));
+            });
+            assert_eq!((1..=FILES).find(|file| mode(*file) != 0o600), None);
+            (given_way() != before).then_some(()).ok_or("no command has given way".to_owned())
+        });
+    }
+    cluster.assert_sound();
+}
