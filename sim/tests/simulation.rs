@@ -95,6 +95,14 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
 }
 
 #[test]
+fn a_command_that_gives_way_is_applied_once() {
+    let mut verdicts = (41..=400).map(|seed| run(Plan::new(seed, Size::Small).working_ahead()));
+    let verdict = verdicts.find(|verdict| verdict.stats.faults.contains_key("command gave way at a follower"));
+    let failure = verdict.expect("no command gave way").failure;
+    assert!(failure.is_none(), "{failure:?}");
+}
+
+#[test]
 fn a_copy_has_the_bytes_that_its_source_had_during_the_call() {
     let plan = |seed| Plan::new(seed, Size::Small).working_ahead().copying();
     let mut total = Stats::default();
