@@ -66,14 +66,14 @@ fn once(store: &mut Memory, step: &(impl Step + Debug)) -> Result<Answer, Stop> 
 
 /// Repeats an operation until it is finished, and returns the number of steps.
 fn whole(store: &mut Memory, op: &Op) -> usize {
-    for step in 1.. {
+    for step in 1..1_000_000 {
         match once(store, op) {
             Ok(Answer::Unfinished) => {}
             Ok(_) => return step,
             Err(stop) => panic!("{op:?}: {stop:?}"),
         }
     }
-    unreachable!()
+    panic!("{op:?} is never finished")
 }
 
 fn made(store: &mut Memory, op: impl Into<Op>) -> Ino {
@@ -165,7 +165,6 @@ impl World {
         vec![
             replay.into(),
             Reserve {}.into(),
-            GiveWay {}.into(),
             Delegate { inos: many.clone() }.into(),
             DelegateLarge { dir }.into(),
             Return { dirs: many, others: Vec::new() }.into(),
@@ -270,8 +269,8 @@ fn no_operation_touches_more_keys_than_it_may() {
     for query in &queries {
         once(&mut world.store.clone(), query).unwrap_or_else(|stop| panic!("{query:?}: {stop:?}"));
     }
-    // These need some preparation, and are tested next to their code. GetTerms does not run over the state.
-    let elsewhere = ["GetTerms", "Rmdir", "Reap", "Merge", "ReadLink"];
+    // These need some preparation, and are tested next to their code. GetTerms and GiveWay touch no key.
+    let elsewhere = ["GetTerms", "GiveWay", "Rmdir", "Reap", "Merge", "ReadLink"];
     let here = ops.iter().map(Op::name).chain(queries.iter().map(Query::name));
     let covered: BTreeSet<&str> = here.chain(elsewhere).collect();
     let all: BTreeSet<&str> = Op::NAMES.iter().chain(Query::NAMES).copied().collect();
