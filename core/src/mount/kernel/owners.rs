@@ -104,7 +104,8 @@ pub(super) fn let_kernel_keep_entry(
 }
 
 fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: Ino, longest: u64, now: u64) -> u64 {
-    if copies.cache.use_copy(&Object::Rights(found), now).is_none() {
+    // A rename finds the rights that have to wait for its new name by the old name's record.
+    if copies.cache.found_by(entry) != Some(found) || copies.cache.use_copy(&Object::Rights(found), now).is_none() {
         return 0;
     }
     let until = copies.let_kernel_keep(entry, longest, now);

@@ -436,6 +436,18 @@ fn an_owner_changes_when_the_kernel_has_lost_the_name_of_a_second_rename() {
     assert!(s.forgets().contains(&Forget::UsedName(Ino::ROOT, name("h"))));
 }
 
+/// Seed 17214: such a name was renamed, and a `chown` did not reach the new one.
+#[test]
+fn a_name_without_its_record_gets_no_time() {
+    let mut s = Script::leased(&lookup("f"));
+    s.learn(&lookup("f"), of_name("f"));
+    s.call(Call::Do(rename_f_to_g()));
+    s.done(1);
+    s.out.clear();
+    assert_eq!(s.learn(&lookup("g"), of_file()).entry, 0);
+    assert!(s.learn(&lookup("g"), of_name("g")).entry > 0);
+}
+
 #[test]
 fn an_own_change_waits_for_no_recall() {
     let mut s = Script::leased(&stat());
