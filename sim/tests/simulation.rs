@@ -66,16 +66,16 @@ fn no_change_by_a_removed_guest_lands_after_its_removal() {
 #[test]
 fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
     let mut total = Stats::default();
-    // In seeds 28 and 35, a change comes after the revocation of its object. In 5,988, the release of a lock is lost.
+    // In seed 5,988, the release of a lock is lost.
     // In 8,590, a recall comes late. In 20,825, a damaged slice lies among so many that the scrub takes minutes.
     // In 48,709, a kernel drops the answer about a file's size. In 49,679, a mount is fenced during the last reading.
     // In 15,068, a notice overtakes the attributes for a read. In 29,325, a fence overtakes the reply to a create.
     // In 15,840, a fence overtakes the answer to an open. In 21,122, a fenced mount uses a file that is being freed.
     // In 24,664, a notice overtakes the reply to a truncation. In 23,713, a `chown` overtakes that to an open.
     // In 7,078, a late change finds another mount's file in a revoked directory. In 42,489, a `chown` overtakes a lookup.
-    for seed in (1..=20).chain([
-        28, 35, 5_988, 7_078, 8_590, 15_068, 15_840, 20_825, 21_122, 23_713, 24_664, 29_325, 42_489, 48_709, 49_679,
-    ]) {
+    for seed in (1..=20)
+        .chain([5_988, 7_078, 8_590, 15_068, 15_840, 20_825, 21_122, 23_713, 24_664, 29_325, 42_489, 48_709, 49_679])
+    {
         let verdict = run(Plan { guests: (17..=20).contains(&seed), ..Plan::new(seed, Size::Small).working_ahead() });
         total.add(&verdict.stats);
         assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
@@ -85,21 +85,27 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
         "delegations recalled",
         "copies handed over",
         "delegations revoked",
-        "change after its revocation",
         "change lost with a session",
         "large directory asked for",
         "files lent without their directory",
     ] {
-        assert!(total.faults[kind] > 0, "no {kind} in the sample: {:?}", total.faults);
+        assert!(total.faults.contains_key(kind), "no {kind} in the sample: {:?}", total.faults);
     }
 }
 
+/// The seeds that have these events change with the core, so the test looks for them.
 #[test]
-fn a_command_that_gives_way_is_applied_once() {
-    let mut verdicts = (41..=400).map(|seed| run(Plan::new(seed, Size::Small).working_ahead()));
-    let verdict = verdicts.find(|verdict| verdict.stats.faults.contains_key("command gave way at a follower"));
-    let failure = verdict.expect("no command gave way").failure;
-    assert!(failure.is_none(), "{failure:?}");
+fn seeds_with_rare_events_pass() {
+    let mut missing = vec!["change after its revocation", "command gave way at a follower"];
+    for seed in 21..=400 {
+        let verdict = run(Plan::new(seed, Size::Small).working_ahead());
+        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
+        missing.retain(|kind| !verdict.stats.faults.contains_key(kind));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed has {missing:?}");
 }
 
 #[test]
