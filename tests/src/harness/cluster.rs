@@ -384,7 +384,7 @@ impl Cluster {
             Some((iplist, tree)) => command.arg("--iplist").arg(iplist).arg("--tree").arg(tree),
             None => command.args(["--peers", &peers]),
         };
-        if !node.options.iter().any(|option| option == "--metrics") {
+        if !self.options.iter().chain(&node.options).any(|option| option == "--metrics") {
             command.args(["--metrics", "none"]);
         }
         command.arg("--data").arg(&node.data).env("BATON_LOG", "info");

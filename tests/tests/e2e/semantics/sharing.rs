@@ -58,7 +58,7 @@ fn a_change_that_gives_way_to_a_return_is_made_afterwards() {
     let given_way =
         || String::from_iter(cluster.metrics(cluster.leader()).lines().filter(|line| line.contains("GiveWay")));
     for node in [cluster.leader(), cluster.follower()] {
-        let [editor, reader] = [(); 2].map(|()| mount(cluster.address(node), "fsync,stay"));
+        let [editor, reader] = [node, cluster.leader()].map(|node| mount(cluster.address(node), "fsync,stay"));
         let before = given_way();
         eventually_ok(TRIES_FOR, || {
             let dir = existing_files(&cluster, &reader);
