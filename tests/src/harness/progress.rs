@@ -13,10 +13,13 @@ pub(super) fn of_group(group: u32) -> String {
     let before = sleeps_in(group);
     std::thread::sleep(WATCHED);
     let line = |(thread, sleeps): (PathBuf, u64)| {
-        let sleeps = sleeps.saturating_sub(*before.get(&thread).unwrap_or(&0));
+        let past = match before.get(&thread) {
+            Some(earlier) => format!("was woken {} times in {WATCHED:?}", sleeps.saturating_sub(*earlier)),
+            None => "has just begun".into(),
+        };
         let (name, place) = (read(&thread, "comm"), read(&thread, "wchan"));
         let state = if place == "0" { "runs".into() } else { format!("waits in {place}") };
-        format!("{} was woken {sleeps} times in {WATCHED:?}, and {state}\n", name.trim_end())
+        format!("{} {past}, and {state}\n", name.trim_end())
     };
     sleeps_in(group).into_iter().map(line).collect()
 }
