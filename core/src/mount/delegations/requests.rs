@@ -40,8 +40,12 @@ impl Delegations {
             Op::SetAttr(set) if makes_hole || edited.is_some() => set.ino,
             op => op.names().last()?.0,
         };
-        let sweeps = self.habits.is_in_a_sweep(op, now) && !matches!(op, Op::Rmdir(_));
-        if subject == Ino::ROOT || !self.may_grow(now) || self.records.holds(subject) && !sweeps && edited.is_none() {
+        let is_in_a_sweep = self.habits.is_in_a_sweep(op, now);
+        let sweeps_files = is_in_a_sweep && !matches!(op, Op::Rmdir(_));
+        if subject == Ino::ROOT
+            || !self.may_grow(now)
+            || self.records.holds(subject) && !sweeps_files && edited.is_none()
+        {
             return None;
         }
         if let Some(copy) = copies.cache.inode(subject).filter(|_| !self.records.holds(subject)) {
@@ -54,14 +58,14 @@ impl Delegations {
             return self.ask_for_large(subject, names, now);
         }
         // A second change would be too late: sweeps and series move on, and a holder knows only the holes that it has made.
-        if makes_hole || sweeps || edited.is_some() {
+        if makes_hole || is_in_a_sweep || edited.is_some() {
             self.habits.expects_change(subject, now);
         }
         if !self.habits.asks_for(subject, now) {
             return None;
         }
         let mut inos = used.to_vec();
-        if sweeps {
+        if sweeps_files {
             inos.extend(self.swept_next(op, DELEGATED_AT_ONCE - names, copies));
         } else if let Some((dir, file)) = edited {
             inos.extend(self.edited_next(op, dir, file, copies, now));

@@ -1,7 +1,8 @@
 //! Conversations in which a node gives a mount that works ahead an unusual reply.
 
+use super::copies::{fact, inode, name};
 use super::*;
-use crate::meta::ops::{Create, GetAttr, Link, Lookup, LookupName, Mkdir, Return, SetAttr, Unlink};
+use crate::meta::ops::{Create, GetAttr, Link, Lookup, LookupName, Mkdir, Return, Rmdir, SetAttr, Unlink};
 use crate::meta::{Key, Terms, Value};
 use crate::types::Object;
 
@@ -48,7 +49,7 @@ impl Script {
     }
 
     fn directory_comes(&mut self) {
-        let records = vec![(Key::Inode(DIR), Some(Value::Inode(super::copies::inode(Kind::Directory, 0o777))))];
+        let records = vec![(Key::Inode(DIR), Some(Value::Inode(inode(Kind::Directory, 0o777))))];
         let records = postcard::to_stdvec(&records).unwrap().into();
         let answer = Answer::Records { answer: Box::new(Answer::Attr(attr(DIR.0))), records };
         self.says(ToMount::Replies(vec![(3, Reply::Done(answer))]));
@@ -99,7 +100,7 @@ impl Script {
         }
         self.out.clear();
         self.thread = by.map(Thread);
-        let name = super::copies::name(&self.calls.to_string());
+        let name = name(&self.calls.to_string());
         let mkdir = self.call(Call::Do(Mkdir { dir: DIR, name, mode: 0o777 }.into()));
         assert!(self.out.iter().any(|output| matches!(output, Output::Ahead(call) if *call == mkdir)));
         self.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(DIR)))
@@ -246,7 +247,7 @@ fn a_change_during_a_handover_follows_the_return() {
 #[test]
 fn a_change_goes_on_as_soon_as_the_kernel_has_to_forget_a_name_in_its_directory() {
     let mut s = Script::knowing_the_directory(false);
-    s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(super::copies::name("absent")) }.into()));
+    s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name("absent")) }.into()));
     s.says(ToMount::Reclaim(vec![DIR]));
     let offer = |message| if let ToNode::Keep { id, .. } = message { Some(id) } else { None };
     let id = s.told().into_iter().find_map(offer).expect("an offer");
@@ -319,7 +320,26 @@ fn lookups_in_a_delegated_directory_fill_no_more_than_the_cache() {
     let mut s = Script::knowing_the_directory(false);
     s.mount.set_caching(Caching { bytes: 20_000, guesses: true });
     for number in 0..1_000 {
-        s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(super::copies::name(&number.to_string())) }.into()));
+        s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name(&number.to_string())) }.into()));
     }
     assert!((10..100).contains(&s.mount.stats().copies), "{:?}", s.mount.stats());
+}
+
+#[test]
+fn a_sweep_asks_for_a_directory_before_its_first_change_there() {
+    let (dir, child) = (Ino(7), Name::first());
+    let is_asked_for = |removed_before: usize, op: &Op| {
+        let mut s = Script::making_a_directory();
+        s.directory_comes();
+        let record = Some(Value::Inode(inode(Kind::Directory, 0o777)));
+        s.learn(&GetAttr { ino: dir }.into(), vec![fact(Object::Whole(dir), Key::Inode(dir), record)]);
+        for file in 0..removed_before {
+            s.call(Call::Do(Unlink { dir: Ino::ROOT, name: name(&file.to_string()) }.into()));
+        }
+        s.call(Call::Do(op.clone()));
+        s.mount.session.commands().ops().any(|op| op.delegates().is_some())
+    };
+    for op in [Unlink { dir, name: child.clone() }.into(), Rmdir { dir, name: child }.into()] {
+        assert_eq!([1, 10].map(|removed_before| is_asked_for(removed_before, &op)), [false, true], "{op:?}");
+    }
 }
