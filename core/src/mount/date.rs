@@ -21,9 +21,9 @@ impl Date {
         Stamp::from_nanos(self.began + i128::from(now) * 1_000)
     }
 
-    /// Returns the time on this mount's clock at a date.
-    pub(super) fn time_of(&self, date: Stamp) -> i128 {
-        (date.as_nanos() - self.began) / 1_000
+    /// Returns the microseconds from a date to a time on this mount's clock. They are negative for a later date.
+    pub(super) fn age(&self, date: Stamp, at: u64) -> i128 {
+        i128::from(at) - (date.as_nanos() - self.began) / 1_000
     }
 }
 

@@ -144,9 +144,9 @@ impl Kernel {
     /// program reads the last page of such a file from the kernel's cache, and another one finds the new size before the
     /// first gets the processor again, the first reads zeros in place of what was appended.
     fn pages_of(&self, attr: &Attr, mount: &mut Context<'_>) -> Pages {
-        let changed = mount.copies.lease.date.time_of(attr.ctime);
-        let is_recent = (i128::from(mount.now) - changed).abs() < i128::from(QUIET_US);
-        let changed_here = self.changed.get(&attr.ino).is_some_and(|at| changed <= i128::from(at + CLOCKS_DIFFER_US));
+        let age = |at| mount.copies.lease.date.age(attr.ctime, at);
+        let is_recent = age(mount.now).abs() < i128::from(QUIET_US);
+        let changed_here = self.changed.get(&attr.ino).is_some_and(|at| age(at + CLOCKS_DIFFER_US) >= 0);
         if is_recent && !changed_here {
             return Pages::No;
         }
@@ -177,6 +177,6 @@ fn longest(name: &Object, copies: &mut Copies, now: u64) -> u64 {
 
 fn is_new_shared_directory(attr: &Attr, mount: &Context<'_>) -> bool {
     attr.kind == Kind::Directory
-        && i128::from(mount.now) - mount.copies.lease.date.time_of(attr.btime) < i128::from(NEW_US)
+        && mount.copies.lease.date.age(attr.btime, mount.now) < i128::from(NEW_US)
         && !mount.copies.cache.is_own(&Object::Rights(attr.ino))
 }

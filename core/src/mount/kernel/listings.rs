@@ -73,7 +73,7 @@ impl Listings {
 /// directory gets no more of it than a walk needs to fill the cache, and none while walks go round a full one.
 fn time_to_keep(dir: Ino, copies: &Copies, now: u64) -> u64 {
     let Some(dir) = copies.cache.inode(dir) else { return KEPT_MIN_US };
-    let unchanged = u64::try_from(i128::from(now) - copies.lease.date.time_of(dir.ctime)).unwrap_or(0);
+    let unchanged = u64::try_from(copies.lease.date.age(dir.ctime, now)).unwrap_or(0);
     let until_full = if copies.are_in_cycle() { 0 } else { copies.room_in_files() as u64 * ENTRY_US };
     dir.size.saturating_mul(ENTRY_US).max(until_full.min(unchanged / 2)).clamp(KEPT_MIN_US, KEPT_MAX_US)
 }
