@@ -8,6 +8,7 @@ mod locks;
 mod pages;
 mod patience;
 mod read_ahead;
+mod renames;
 mod slices;
 
 use super::*;
