@@ -107,6 +107,27 @@ fn gives_way(op: &Op, at_leader: bool) {
     assert_eq!(FILES.map(|file| cluster.machine(at).here.state.holder(file)), [None; 3]);
 }
 
+/// The mount has moved to the leader, and has sent its command to both nodes.
+#[test]
+fn a_command_that_waits_at_the_leader_gives_way_if_it_did_at_another_node() {
+    let (mut cluster, node, _) = with_files();
+    let leader = cluster.leader();
+    let session = cluster.attach_at(leader, B);
+    let command = |op: Op| vec![Command { op, ..Cluster::mkdir(session, 1) }];
+    cluster.pass_with(node, A, 200_000);
+    assert_eq!([(); 2].map(|()| cluster.asks_about(node, A, FILES[1])), [0, 1]);
+    cluster.told(B);
+    let chmod = SetAttr { ino: FILES[1], mode: Some(0o600), ..SET_NOTHING };
+    cluster.says_at(leader, B, ToNode::Commands(command(chmod.into())));
+    assert_eq!(cluster.told(B), [], "the command waits for the copy");
+
+    let tree = cluster.machine(leader).parts.gate.tree().id;
+    let message = ToPeer::Admitted { tree, commands: command(GiveWay {}.into()) };
+    cluster.peers.get_mut(&leader).unwrap().inbox.push(Input::Peer { from: node, message });
+    cluster.settle();
+    assert_eq!(cluster.told(B), [ToMount::Replies(vec![(1, Reply::Done(Answer::Unfinished))])]);
+}
+
 #[test]
 fn a_mount_that_sends_the_empty_command_of_nodes_loses_its_session() {
     let (mut cluster, node, session) = with_files();
