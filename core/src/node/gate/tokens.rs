@@ -214,17 +214,20 @@ impl Tokens {
         {
             return false;
         }
-        match self.vertex.want(ino, Mode::Shared) {
-            Wanted::Granted { stamp, .. } => {
-                self.newest_stamp = self.newest_stamp.max(stamp);
-                self.shared(ino, 1, now);
-                true
-            }
-            Wanted::Queued => {
-                self.sharing.insert(ino);
-                false
-            }
+        let is_granted = self.request(ino, Mode::Shared);
+        if is_granted {
+            self.shared(ino, 1, now);
+        } else {
+            self.sharing.insert(ino);
         }
+        is_granted
+    }
+
+    /// Requests a use of a token. Returns whether it is granted at once.
+    fn request(&mut self, ino: Ino, mode: Mode) -> bool {
+        let Wanted::Granted { stamp, .. } = self.vertex.want(ino, mode) else { return false };
+        self.newest_stamp = self.newest_stamp.max(stamp);
+        true
     }
 
     /// Whether the shared token of an object was requested and has not come yet.
@@ -235,9 +238,7 @@ impl Tokens {
     /// Takes the shared token of an object for the root's mounts, which have copies of the object from a listing or
     /// from the last tree. The root does so when another node first asks for the object.
     fn hold(&mut self, ino: Ino, now: u64) {
-        if self.vertex.held(ino).is_none()
-            && let Wanted::Granted { .. } = self.vertex.want(ino, Mode::Shared)
-        {
+        if self.vertex.held(ino).is_none() && self.request(ino, Mode::Shared) {
             self.shared(ino, 1, now);
         }
     }
@@ -256,14 +257,11 @@ impl Tokens {
 
     /// Requests an exclusive use. Returns whether it has begun at once.
     pub(super) fn want(&mut self, ino: Ino, now: u64) -> bool {
-        match self.vertex.want(ino, Mode::Exclusive) {
-            Wanted::Granted { stamp, .. } => {
-                self.newest_stamp = self.newest_stamp.max(stamp);
-                self.used.insert(ino, now);
-                true
-            }
-            Wanted::Queued => false,
+        let is_granted = self.request(ino, Mode::Exclusive);
+        if is_granted {
+            self.used.insert(ino, now);
         }
+        is_granted
     }
 
     /// Whether an exclusive use that was requested before has begun.

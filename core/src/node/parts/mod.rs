@@ -152,7 +152,7 @@ impl Parts {
         }
         self.gate.answer_drafted(here, out);
         self.gate.answer_offers(here, out);
-        // A draft that was read again may have asked for further tokens.
+        // Drafts that were read again have asked for tokens, and commands that were just applied have freed some.
         self.gate.pass_tokens(here, out);
         self.gate.confirm_tokens(here, out);
         self.mounts.tell_whose_locks_came(out);
