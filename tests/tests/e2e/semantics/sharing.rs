@@ -55,13 +55,13 @@ fn workers_take_each_job_of_a_queue_once_and_seldom_stall() {
 fn a_change_that_gives_way_to_a_return_is_made_afterwards() {
     go_first();
     let cluster = Cluster::start_told(&[(); 3].map(|()| folder("node")), &["--metrics", "127.0.0.1:0"]);
-    let given_way =
-        || String::from_iter(cluster.metrics(cluster.leader()).lines().filter(|line| line.contains("GiveWay")));
     for node in [cluster.leader(), cluster.follower()] {
         let [editor, reader] = [node, cluster.leader()].map(|node| mount(cluster.address(node), "fsync,stay"));
-        let before = given_way();
         eventually_ok(TRIES_FOR, || {
-            let dir = existing_files(&cluster, &reader);
+            let (dir, leader) = (existing_files(&cluster, &reader), cluster.leader());
+            let given_way =
+                || String::from_iter(cluster.metrics(leader).lines().filter(|line| line.contains("GiveWay")));
+            let before = given_way();
             let [edited, read] = [&editor, &reader].map(|mount| mount.path(&dir));
             [&edited, &read].iter().for_each(|dir| assert_eq!(fs::read_dir(dir).unwrap().count() as u64, FILES));
             let chmod = |file: u64| fs::set_permissions(edited.join(file.to_string()), Permissions::from_mode(0o600));
