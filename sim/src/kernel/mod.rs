@@ -97,6 +97,16 @@ impl Kernel {
         }
     }
 
+    /// Takes the size from an answer, unless a notice or a truncation has overtaken that answer.
+    fn hear_size(&mut self, act: &Act, attr: &Attr, since: Since) {
+        if matches!(act, Act::Truncate { .. }) {
+            self.pages.truncated(attr);
+            self.drop_answers_under_way(attr.ino);
+        } else if !self.forgot_since(attr.ino, since) {
+            self.pages.see(attr);
+        }
+    }
+
     /// Handles a reply of the mount.
     pub(crate) fn hear(&mut self, act: &Act, since: Since, outcome: &Outcome, valid: Valid) {
         if let Ok(Done::Answer(Answer::Attr(attr)) | Done::Opened { attr, .. }) = outcome {
@@ -104,11 +114,7 @@ impl Kernel {
             // The reply to an OPEN has only the handle.
             if !matches!(act, Act::Open { .. }) {
                 self.hear_owner(act, attr, since);
-            }
-            if matches!(act, Act::Truncate { .. }) {
-                self.pages.truncated(attr);
-            } else if !self.forgot_since(attr.ino, since) {
-                self.pages.see(attr);
+                self.hear_size(act, attr, since);
             }
         }
         if let Ok(Done::Opened { attr, .. }) = outcome {
@@ -198,6 +204,10 @@ impl Kernel {
 
     pub(crate) fn forget_attr(&mut self, ino: Ino) {
         self.attrs.remove(&ino);
+        self.drop_answers_under_way(ino);
+    }
+
+    fn drop_answers_under_way(&mut self, ino: Ino) {
         self.version += 1;
         self.forgotten.insert(ino, self.version);
     }
@@ -232,4 +242,58 @@ pub(crate) enum PageReply {
     Done(Outcome),
     /// The kernel makes another call, after which the read goes on through pages or not.
     Ask(Call, Option<PageRead>),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use baton_core::mount::Handle;
+    use baton_core::types::{Stamp, Version};
+
+    const FILE: Ino = Ino(5);
+
+    fn file_of(size: u64) -> Attr {
+        let (time, version) = (Stamp::default(), Version(1));
+        Attr {
+            ino: FILE,
+            kind: Kind::File,
+            mode: 0o666,
+            nlink: 1,
+            uid: 0,
+            gid: 0,
+            rdev: 0,
+            size,
+            allocated: size,
+            atime: time,
+            mtime: time,
+            ctime: time,
+            btime: time,
+            version,
+            content: version,
+        }
+    }
+
+    /// Returns the kernel's size of the file after the replies to calls that have begun together.
+    fn size_after(replies: [(Act, Done); 2]) -> u64 {
+        let mut kernel = Kernel::default();
+        let since = kernel.since();
+        replies.into_iter().for_each(|(act, done)| kernel.hear(&act, since, &Ok(done), Valid::default()));
+        kernel.pages.size(FILE)
+    }
+
+    fn stat(size: u64) -> (Act, Done) {
+        (Act::Stat { ino: FILE }, Done::Answer(Answer::Attr(file_of(size))))
+    }
+
+    #[test]
+    fn the_reply_to_an_open_brings_no_size() {
+        let open = (Act::Open { ino: FILE, write: false }, Done::Opened { handle: Handle(1), attr: file_of(0) });
+        assert_eq!(size_after([stat(9), open]), 9);
+    }
+
+    #[test]
+    fn an_answer_that_a_truncation_has_overtaken_brings_no_size() {
+        let truncate = (Act::Truncate { ino: FILE, size: 4 }, Done::Answer(Answer::Attr(file_of(4))));
+        assert_eq!(size_after([truncate, stat(9)]), 4);
+    }
 }

@@ -132,7 +132,7 @@ impl Pages {
         Some(read.shows(page, self.size(read.ino).max(read.end_of(page))))
     }
 
-    fn size(&self, ino: Ino) -> u64 {
+    pub(super) fn size(&self, ino: Ino) -> u64 {
         self.seen.get(&ino).map_or(0, |(size, _)| *size)
     }
 
