@@ -3,13 +3,14 @@
 //! The double keeps the names and attributes that the mount allows it to cache, and answers from them without the
 //! mount, even while the mount is frozen. Its [`pages`] show the content of files.
 //!
-//! The double has the properties that make a kernel's caches hard to keep correct (docs/decisions: copies). If the
-//! kernel is told to forget attributes, it does not cache answers that are already under way. The kernel forgets a name
-//! only when nothing happens in the name's [directory](directories), including commands of the same mount. A renamed
-//! entry keeps its expiry time under its new name.
+//! The double has the properties that make a kernel's caches hard to keep correct (docs/decisions: copies). It drops the
+//! attributes in the answer to a query if a notice, a write or another reply about the object has overtaken that answer.
+//! The kernel forgets a name only when nothing happens in the name's [directory](directories), including commands of
+//! the same mount. A renamed entry keeps its expiry time under its new name.
 //!
 //! The double also checks permissions: by a mode that has not expired, and by the last owner that the kernel was told,
-//! however long ago.
+//! however long ago. Here only a reply with an owner overtakes an owner, because the mount's core foresees no more. Its
+//! shell handles the other cases (docs/decisions: the kernel's rights).
 
 pub(crate) mod directories;
 mod pages;
@@ -33,11 +34,11 @@ const TICK_US: u64 = 10_000;
 pub(crate) struct Kernel {
     names: BTreeMap<(Ino, Name), (Option<Attr>, u64)>,
     attrs: BTreeMap<Ino, (Attr, u64)>,
-    owners: BTreeMap<Ino, u32>,
-    /// Counts all updates and notices. `told` and `forgotten` have the count of the last one for each object.
+    /// The owner of each object, and the version at which the kernel heard of it.
+    owners: BTreeMap<Ino, (u32, u64)>,
+    /// Counts all updates and notices. `versions` has the count of the last one for each object, like `attr_version` in Linux.
     version: u64,
-    told: BTreeMap<Ino, u64>,
-    forgotten: BTreeMap<Ino, u64>,
+    versions: BTreeMap<Ino, u64>,
     /// The objects that the kernel knows. It cannot be told to forget others.
     known: BTreeSet<Ino>,
     /// The name of the object that was made last, until the kernel looks it up.
@@ -62,7 +63,7 @@ impl Kernel {
             }
             Act::Owner { dir, name } => {
                 let (found, _) = self.names.get(&(*dir, name_of(*name))).filter(|(_, until)| now < *until)?;
-                let owned = |attr: &Attr| done(&Attr { uid: self.owners[&attr.ino], ..attr.clone() });
+                let owned = |attr: &Attr| done(&Attr { uid: self.owners[&attr.ino].0, ..attr.clone() });
                 Some(found.as_ref().map_or(Err(Errno::ENOENT), owned))
             }
             Act::Stat { ino } | Act::Mode { ino } => {
@@ -82,57 +83,62 @@ impl Kernel {
         Since(self.version)
     }
 
-    fn forgot_since(&self, ino: Ino, since: Since) -> bool {
-        self.forgotten.get(&ino).is_some_and(|at| *at > since.0)
+    fn is_overtaken(&self, ino: Ino, since: Since) -> bool {
+        self.versions.get(&ino).is_some_and(|version| *version > since.0)
     }
 
-    /// Takes the owner from an answer. An answer to a query is ignored if another one about the object arrived
-    /// meanwhile, because it may be the older one.
-    fn hear_owner(&mut self, act: &Act, attr: &Attr, since: Since) {
-        let asks = matches!(act, Act::Lookup { .. } | Act::Owner { .. } | Act::Stat { .. } | Act::Mode { .. });
-        if !asks || self.told.get(&attr.ino).is_none_or(|at| *at <= since.0) {
-            self.version += 1;
-            self.told.insert(attr.ino, self.version);
-            self.owners.insert(attr.ino, attr.uid);
+    fn take_owner(&mut self, attr: &Attr) {
+        self.version += 1;
+        self.owners.insert(attr.ino, (attr.uid, self.version));
+    }
+
+    /// Takes the attributes in a reply, if Linux does.
+    fn hear_attributes(&mut self, act: &Act, attr: &Attr, since: Since, valid: Valid) {
+        self.known.insert(attr.ino);
+        match act {
+            Act::Lookup { .. } | Act::Owner { .. } | Act::Stat { .. } | Act::Mode { .. } => {
+                if self.is_overtaken(attr.ino, since) {
+                    if self.owners.get(&attr.ino).is_none_or(|(_, version)| *version <= since.0) {
+                        self.take_owner(attr);
+                    }
+                    return;
+                }
+                self.pages.see(attr);
+            }
+            Act::Create { .. } | Act::Mkdir { .. } | Act::Symlink { .. } | Act::Link { .. } => self.pages.see(attr),
+            Act::Truncate { .. } | Act::Chmod { .. } | Act::Chown { .. } => self.pages.set(attr),
+            // The other replies of FUSE have no attributes.
+            _ => return,
         }
-    }
-
-    /// Takes the size from an answer, unless a notice or a truncation has overtaken that answer.
-    fn hear_size(&mut self, act: &Act, attr: &Attr, since: Since) {
-        if matches!(act, Act::Truncate { .. }) {
-            self.pages.truncated(attr);
-            self.drop_answers_under_way(attr.ino);
-        } else if !self.forgot_since(attr.ino, since) {
-            self.pages.see(attr);
+        self.take_owner(attr);
+        self.forget_attr(attr.ino);
+        if valid.attr > 0 {
+            self.attrs.insert(attr.ino, (attr.clone(), valid.attr + TICK_US));
         }
     }
 
     /// Handles a reply of the mount.
     pub(crate) fn hear(&mut self, act: &Act, since: Since, outcome: &Outcome, valid: Valid) {
         if let Ok(Done::Answer(Answer::Attr(attr)) | Done::Opened { attr, .. }) = outcome {
-            self.known.insert(attr.ino);
-            // The reply to an OPEN has only the handle.
-            if !matches!(act, Act::Open { .. }) {
-                self.hear_owner(act, attr, since);
-                self.hear_size(act, attr, since);
-            }
+            self.hear_attributes(act, attr, since, valid);
         }
         if let Ok(Done::Opened { attr, .. }) = outcome {
             self.pages.opened(attr.ino, valid);
         }
         match (act, outcome) {
             (Act::Lookup { dir, name } | Act::Owner { dir, name }, Ok(Done::Answer(Answer::Attr(attr)))) => {
-                let valid = if self.forgot_since(attr.ino, since) { Valid { attr: 0, ..valid } } else { valid };
                 self.keep((*dir, name_of(*name)), attr, valid);
             }
             (Act::Lookup { dir, name } | Act::Owner { dir, name }, Err(Errno::ENOENT)) if valid.entry > 0 => {
                 self.names.insert((*dir, name_of(*name)), (None, valid.entry + TICK_US));
             }
-            (Act::Stat { ino } | Act::Mode { ino }, Ok(Done::Answer(Answer::Attr(attr))))
-                if valid.attr > 0 && !self.forgot_since(*ino, since) =>
-            {
-                self.attrs.insert(*ino, (attr.clone(), valid.attr + TICK_US));
-            }
+            (
+                Act::Write { ino, .. }
+                | Act::Allocate { ino, .. }
+                | Act::Copy { ino, .. }
+                | Act::CopyWithin { ino, .. },
+                Ok(_),
+            ) => self.drop_answers_under_way(*ino),
             (Act::List { dir }, Ok(Done::Answer(Answer::Listing { entries, .. }))) if valid.entry > 0 => {
                 for entry in entries.iter().filter(|entry| valid.subdirectories || entry.kind != Kind::Directory) {
                     let found =
@@ -145,7 +151,6 @@ impl Kernel {
                 Ok(Done::Answer(Answer::Attr(attr)) | Done::Opened { attr, .. }),
             ) => {
                 self.names.remove(&(*dir, name_of(*name)));
-                // The kernel takes these attributes even if it was told to forget them meanwhile.
                 self.keep((*dir, name_of(*name)), attr, valid);
                 self.made = Some((*dir, name_of(*name)));
             }
@@ -167,14 +172,11 @@ impl Kernel {
         }
     }
 
-    /// Keeps a name and the attributes of its object, as far as the mount allows.
+    /// Keeps a name, if the mount allows that.
     fn keep(&mut self, name: (Ino, Name), attr: &Attr, valid: Valid) {
         self.made.take_if(|made| *made == name);
         if valid.entry > 0 {
             self.names.insert(name, (Some(attr.clone()), valid.entry + TICK_US));
-        }
-        if valid.attr > 0 {
-            self.attrs.insert(attr.ino, (attr.clone(), valid.attr + TICK_US));
         }
     }
 
@@ -183,8 +185,8 @@ impl Kernel {
         if !matches!(outcome, Ok(Done::Answer(Answer::Attr(_)))) {
             return PageReply::Done(self.pages.filled(read, outcome));
         }
+        let is_dropped = self.is_overtaken(read.ino, since);
         self.hear(&Act::Stat { ino: read.ino }, since, &outcome, valid);
-        let is_dropped = self.forgot_since(read.ino, since);
         let shown = if is_dropped { self.pages.shown_uncut(read) } else { self.pages.shown(read) };
         match shown {
             // Another process is reading the page, and this one would wait for the same bytes.
@@ -209,7 +211,7 @@ impl Kernel {
 
     fn drop_answers_under_way(&mut self, ino: Ino) {
         self.version += 1;
-        self.forgotten.insert(ino, self.version);
+        self.versions.insert(ino, self.version);
     }
 
     /// Forgets something, and returns whether the kernel knew the object. An object that is not `in_use` can be evicted
@@ -295,5 +297,16 @@ mod tests {
     fn an_answer_that_a_truncation_has_overtaken_brings_no_size() {
         let truncate = (Act::Truncate { ino: FILE, size: 4 }, Done::Answer(Answer::Attr(file_of(4))));
         assert_eq!(size_after([truncate, stat(9)]), 4);
+    }
+
+    #[test]
+    fn an_answer_that_another_one_has_overtaken_brings_no_size() {
+        assert_eq!(size_after([stat(4), stat(9)]), 4);
+    }
+
+    #[test]
+    fn an_answer_that_a_copy_has_overtaken_brings_no_size() {
+        let copy = (Act::Copy { source: Ino(6), ino: FILE }, Done::Answer(Answer::Copied(4)));
+        assert_ne!(size_after([copy, stat(9)]), 9);
     }
 }

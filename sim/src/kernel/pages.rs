@@ -43,9 +43,9 @@ impl Pages {
         }
     }
 
-    /// Takes the reply to a truncation, and drops the pages if the size has changed. The kernel does so even if a notice
+    /// Takes the reply to a SETATTR, and drops the pages if the size has changed. The kernel does so even if a notice
     /// has overtaken the reply.
-    pub(super) fn truncated(&mut self, attr: &Attr) {
+    pub(super) fn set(&mut self, attr: &Attr) {
         if self.seen.insert(attr.ino, (attr.size, attr.mtime)).is_none_or(|(size, _)| size != attr.size) {
             self.drop_all(attr.ino);
             self.cut.extend(self.pages.keys().filter(|(ino, _)| *ino == attr.ino));
@@ -125,11 +125,11 @@ impl Pages {
         Some(read.shows(self.pages.get(&(read.ino, read.number()))?.as_ref()?, self.size(read.ino)))
     }
 
-    /// Returns the bytes that a program gets after the kernel has dropped an answer about the file's size. The real kernel
-    /// would cut them at the last size that it heard of (docs/semantics), so only the page itself is judged.
+    /// Returns the bytes that a program gets after the kernel has dropped an answer about the file's size. The mount's shell
+    /// makes a real kernel ask again (docs/decisions: the kernel's size), so only the page itself is judged.
     pub(super) fn shown_uncut(&self, read: PageRead) -> Option<Bytes> {
         let page = self.pages.get(&(read.ino, read.number()))?.as_ref()?;
-        Some(read.shows(page, self.size(read.ino).max(read.end_of(page))))
+        Some(read.shows(page, read.end_of(page)))
     }
 
     pub(super) fn size(&self, ino: Ino) -> u64 {

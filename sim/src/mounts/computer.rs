@@ -366,7 +366,7 @@ impl Computer {
             let valid = really_kept(scene, &pending.act, shell.clock().mono(scene.now), valid);
             self.kernel.hear(&pending.act, since, &outcome, valid);
             if let Some((directories, longer)) = kept_longer(scene, &outcome, valid) {
-                self.kernel.hear(&pending.act, since, &directories, longer);
+                self.kernel.hear(&pending.act, self.kernel.since(), &directories, longer);
             }
             if let Some(read) = self.processes[at].reads.take() {
                 outcome = match self.kernel.page_reply(read, since, outcome, valid) {
