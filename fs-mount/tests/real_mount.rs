@@ -1,6 +1,7 @@
 //! Programs on a real mount, whose file system is in this process.
 
 mod group_commit;
+mod refresh;
 mod rights;
 mod sizes;
 mod support;
@@ -210,7 +211,7 @@ fn a_removed_file_lives_while_it_is_open() {
     assert_eq!(&page[..5], b"still");
 }
 
-/// Python maps files for us: this workspace has no unsafe code.
+/// Python maps files for us: a mapping would need unsafe code.
 #[test]
 fn mapped_files_are_read_and_written() {
     let fs = Fs::new();

@@ -17,15 +17,18 @@ use baton_core::mount::{Call, Handle};
 use baton_core::types::Errno;
 use bytes::Bytes;
 use fuser::{
-    BsdFileFlags, CopyFileRangeFlags, FileHandle, Filesystem, INodeNo, KernelConfig, LockOwner, OpenFlags, RenameFlags,
-    ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock,
-    ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
+    BsdFileFlags, CopyFileRangeFlags, FileHandle, Filesystem, FopenFlags, INodeNo, KernelConfig, LockOwner, OpenFlags,
+    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry,
+    ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
 use std::cell::Cell;
 use std::ffi::OsStr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
+
+/// The handle with which the mount opens its own top folder. It reads nothing there, and as a guest it may lack the right.
+const OWN_HANDLE: FileHandle = FileHandle(u64::MAX);
 
 impl<C: Caller> Filesystem for Adapter<C> {
     fn init(&mut self, _request: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
@@ -60,11 +63,11 @@ impl<C: Caller> Filesystem for Adapter<C> {
         }
     }
 
-    fn getattr(&self, request: &Request, number: INodeNo, fh: Option<FileHandle>, reply: ReplyAttr) {
+    fn getattr(&self, request: &Request, number: INodeNo, _fh: Option<FileHandle>, reply: ReplyAttr) {
         let (who, call) = (who(request), ask(GetAttr { ino: self.root.ino(number) }));
         let done: OnDone = Box::new(move |result, kept| answer::shown(reply, result, kept));
-        // `read` and `lseek` name their handle, and go by the kernel's size. `stat` shows the answer itself.
-        if fh.is_some() { self.call_for_reader(who, call, done) } else { self.call(who, call, done) }
+        // `read` and `lseek` go by the kernel's size, and so do `sendfile`, `copy_file_range` and mappings after `fstat`.
+        if self.inodes.is_own(who.pid) { self.call(who, call, done) } else { self.call_for_reader(who, call, done) }
     }
 
     fn setattr(
@@ -309,6 +312,9 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn opendir(&self, request: &Request, number: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+        if self.inodes.is_own(request.pid()) {
+            return reply.opened(OWN_HANDLE, FopenFlags::empty());
+        }
         let call = Call::Open { ino: self.root.ino(number), read: true, write: false, exec: false };
         self.carry(request, Ok(call), reply, answer::opened_dir);
     }
@@ -324,6 +330,9 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn releasedir(&self, request: &Request, _number: INodeNo, fh: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
+        if fh == OWN_HANDLE {
+            return reply.ok();
+        }
         self.carry(request, Ok(Call::Release(Handle(fh.0))), reply, answer::empty);
     }
 

@@ -3,8 +3,10 @@
 use super::answer::Refuse;
 use super::calls::who;
 use super::group_commit::GroupCommit;
+use super::inode::Inodes;
 use super::listing::Capacity;
 use super::polling::Polling;
+use super::refresh::Refresher;
 use super::room::Room;
 use super::sizes::Sizes;
 use super::{Caller, Kept, MountOptions, OnDone, Root, Who};
@@ -23,7 +25,9 @@ pub struct Adapter<C: Caller> {
     pub(super) writes_through: bool,
     pub(super) parallel_writes: bool,
     pub(super) group_commit: Option<Arc<GroupCommit>>,
+    pub(super) inodes: Arc<Inodes>,
     pub(super) sizes: Arc<Sizes>,
+    refresher: Arc<Refresher>,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
     pub(super) capacity: Capacity,
@@ -34,7 +38,9 @@ impl<C: Caller> Adapter<C> {
         let (expires_names, room, polling, capacity) = Default::default();
         let writes_through = caller.writes_through();
         let group_commit = (parallel_writes && !writes_through).then(Arc::default);
-        let sizes = Arc::new(Sizes::new(caller.clone()));
+        let inodes = Arc::new(Inodes::new(root));
+        let refresher = Arc::new(Refresher::new(caller.clone(), inodes.clone()));
+        let sizes = Arc::new(Sizes::new(refresher.clone(), inodes.clone()));
         Adapter {
             caller,
             root,
@@ -42,7 +48,9 @@ impl<C: Caller> Adapter<C> {
             writes_through,
             parallel_writes,
             group_commit,
+            inodes,
             sizes,
+            refresher,
             room,
             polling,
             capacity,
@@ -51,6 +59,8 @@ impl<C: Caller> Adapter<C> {
 
     /// Begins a call, and has the sizes in its reply noted.
     pub(super) fn call(&self, who: Who, call: Call, done: OnDone) {
+        // A reply passes `sizes` first, so that the file counts as open while its size is refreshed.
+        let done = self.refresher.clone().check_size(&call, done);
         let done = self.sizes.watch(who, &call, done);
         self.begin(who, call, done);
     }
@@ -73,7 +83,7 @@ impl<C: Caller> Adapter<C> {
             done(result, kept);
             drop(under_way);
         };
-        self.caller.call(who, call, Box::new(done));
+        self.refresher.call(who, call, Box::new(done));
         if watched.strong_count() == 0 {
             self.polling.await_request();
         }

@@ -93,7 +93,7 @@ impl Dots for ReplyDirectoryPlus {
 }
 
 /// Returns attributes for `.` and `..`. The kernel uses only the number and the kind.
-fn some_directory(ino: Ino) -> Attr {
+pub(super) fn some_directory(ino: Ino) -> Attr {
     let never = Stamp::default();
     Attr {
         ino,

@@ -18,7 +18,8 @@
 //! * While an answer with an object's attributes is on its way, the kernel does not know the object yet and cannot
 //!   forget the attributes. The kernel reports that ([`Kernel`]), and the attributes then stay until their time runs
 //!   out.
-//! * A reply waits while the kernel would misuse it because of an old size of its file ([`sizes`]).
+//! * A reply waits while the kernel would misuse it because of an old size of its file ([`sizes`]), or would go by
+//!   attributes whose update it has dropped ([`refresh`]).
 //! * The kernel checks permissions (`default_permissions`) by the attributes in its cache. The operation checks
 //!   permissions again, for the user whom the call names.
 //! * Inode numbers are never used twice, so the generation is always 0 and `forget` has nothing to do.
@@ -34,6 +35,8 @@ mod error;
 mod features;
 mod group_commit;
 mod helper;
+mod hold;
+mod inode;
 mod kernel;
 mod listing;
 mod lock_kind;
@@ -42,6 +45,7 @@ mod mountinfo;
 mod options;
 mod polling;
 mod procfs;
+mod refresh;
 mod room;
 mod root;
 mod sizes;

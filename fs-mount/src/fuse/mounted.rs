@@ -58,7 +58,7 @@ pub fn mount<C: Caller>(
     let path = prepare(mountpoint, options)?;
     let failed = |source| MountError::Mount { path: path.clone(), source };
     let adapter = Adapter::new(caller.clone(), options);
-    let (expires_names, sizes) = (adapter.expires_names.clone(), adapter.sizes.clone());
+    let (expires_names, inodes, sizes) = (adapter.expires_names.clone(), adapter.inodes.clone(), adapter.sizes.clone());
     let (room, polling, group_commit) = (adapter.room.clone(), adapter.polling.clone(), adapter.group_commit.clone());
     let session = Session::new(adapter, &path, &options.config(threads)).map_err(failed)?;
     let device = || session.as_fd().try_clone_to_owned().map_err(failed);
@@ -70,7 +70,7 @@ pub fn mount<C: Caller>(
         .map_err(failed)?;
     if let Some(number) = mountinfo::device_of(&path) {
         read_further_ahead(&number);
-        sizes.set_device(number.clone());
+        inodes.set_place(path.clone(), number.clone());
         if let Some(group) = group_commit {
             group.observe(caller, number).map_err(failed)?;
         }

@@ -6,8 +6,9 @@
 //! kernel, in the order in which they came.
 //!
 //! This wait always ends. A write ends when its node answers, when its time is over or when the mount is given up, and
-//! none of these needs another request from the kernel. Writes of mapped pages take no room. The kernel has few of them
-//! in flight at a time, and may have to finish them before it can forget pages that a node has recalled.
+//! none of these needs another request from the kernel. A write waits for a [refresh](super::refresh) only for a
+//! limited time. Writes of mapped pages take no room. The kernel has few of them in flight at a time, and may have to
+//! finish them before it can forget pages that a node has recalled.
 
 use crate::poison::unpoisoned;
 use baton_core::limits::WAITING_WRITES_BYTES_MAX;

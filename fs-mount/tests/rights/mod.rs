@@ -16,7 +16,7 @@ fn as_root() -> Option<Fs> {
     is_root().then(Fs::new)
 }
 
-fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     let is_root = rustix::process::geteuid().is_root();
     if !is_root {
         eprintln!("SKIPPED: only root can be somebody else");
@@ -25,7 +25,7 @@ fn is_root() -> bool {
 }
 
 /// Whether a script succeeds for a user who is in a group of his own and in `groups`.
-fn may(fs: &Fs, user: u32, groups: &[u32], script: &str) -> bool {
+pub(crate) fn may(fs: &Fs, user: u32, groups: &[u32], script: &str) -> bool {
     let mut command = Command::new("setpriv");
     command.args([format!("--reuid={user}"), format!("--regid={user}")]);
     match groups {

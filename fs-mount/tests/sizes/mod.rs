@@ -5,7 +5,7 @@ use baton_core::meta::Query;
 use baton_core::mount::{Call, Forget, Pages, Part};
 use baton_core::types::{Errno, Ino};
 use baton_fs_mount::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, status_field};
-use rustix::fs::{Advice, AtFlags, OFlags, StatxFlags, fadvise, statx};
+use rustix::fs::{Advice, AtFlags, Mode, OFlags, StatxFlags, fadvise, open, statx};
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
@@ -32,7 +32,10 @@ impl Caller for Scripted {
     fn call(&self, who: Who, call: Call, done: OnDone) {
         let test = self.test.lock().unwrap().clone();
         match (&call, test) {
-            (Call::Read { .. } | Call::Ask(Query::GetAttr(_)), Some(test)) => drop(test.send((who, call, done))),
+            (Call::Ask(Query::GetAttr(get)), _) if get.ino == Ino::ROOT => self.files.call(who, call, done),
+            (Call::Read { .. } | Call::Ask(Query::GetAttr(_) | Query::Lookup(_)), Some(test)) => {
+                drop(test.send((who, call, done)))
+            }
             (Call::Write { .. }, Some(test)) if self.holds_writes.load(Ordering::SeqCst) => {
                 drop(test.send((who, call, done)))
             }
@@ -50,7 +53,7 @@ impl Caller for Scripted {
     }
 }
 
-struct NoCopies;
+pub(crate) struct NoCopies;
 
 impl Forgetting for NoCopies {
     fn begin_to_forget(&self, _ino: Ino, _part: Part) -> Option<Vec<Part>> {
@@ -89,9 +92,10 @@ impl Scene {
         spawn(move || read(&reader, offset))
     }
 
-    fn begin_stat(&self) -> JoinHandle<u64> {
-        let reader = self.reader.clone();
-        spawn(move || reader.metadata().unwrap().len())
+    /// Has the kernel ask for the size in a request whose thread makes no use of it.
+    fn begin_lookup(&self) -> JoinHandle<()> {
+        let path = self.mounts[0].path("file");
+        spawn(move || drop(open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).unwrap()))
     }
 
     fn next(&self) -> Request {
@@ -211,18 +215,18 @@ fn the_size_does_not_grow_while_a_thread_is_about_to_clear_a_page() {
     let page = scene.next();
 
     append(&scene.elsewhere, " 1");
-    let first = scene.begin_stat();
+    let first = scene.begin_lookup();
     let clears = scene.answer(scene.next());
     wait_until(|| has_state(clears, 'D'));
 
     append(&scene.elsewhere, " 2");
-    let (second, request) = (scene.begin_stat(), scene.next());
+    let (second, request) = (scene.begin_lookup(), scene.next());
     wait_until(|| has_state(request.0.pid, 'S'));
     assert!(has_state(scene.answer(request), 'S'), "the reply has woken its thread");
 
     scene.answer(page);
     assert!(["old text 1", "old text 1 2"].contains(&&*scene.finish(read, drop)));
-    assert_eq!([first, second].map(|stat| scene.finish(stat, drop)), [10, 12]);
+    [first, second].into_iter().for_each(|lookup| scene.finish(lookup, drop));
 }
 
 #[test]
@@ -235,7 +239,7 @@ fn a_late_append_is_undone_before_a_thread_clears_a_held_page() {
         || statx(&scene.here, "", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::SIZE).unwrap().stx_size;
     fadvise(&scene.reader, 0, None, Advice::Random).unwrap();
     append(&scene.here, &"x".repeat(4992));
-    scene.finish(scene.begin_stat(), drop);
+    scene.finish(scene.begin_lookup(), drop);
 
     // An append and the reads of both pages are under way when another mount cuts the file.
     scene.caller.holds_writes.store(true, Ordering::SeqCst);
@@ -257,7 +261,7 @@ fn a_late_append_is_undone_before_a_thread_clears_a_held_page() {
     }
 
     // A thread takes the new size and waits for the first page. Then the writer gets the second one.
-    let stat = scene.begin_stat();
+    let lookup = scene.begin_lookup();
     let clears = scene.answer(scene.next());
     wait_until(|| has_state(clears, 'D'));
     let reads_beyond = scene.answer(second_page);
@@ -278,7 +282,7 @@ fn a_late_append_is_undone_before_a_thread_clears_a_held_page() {
     assert_eq!(cached_size(), 4, "the thread clears bytes that readers can see");
     later.into_iter().for_each(|request| _ = scene.answer(request));
     assert!(["old!", "old! new"].contains(&&*scene.finish(read, drop)));
-    assert_eq!(scene.finish(stat, drop), 4);
+    scene.finish(lookup, drop);
     // That reader may have found its page before the writer dropped it, and the size afterwards (docs/semantics).
     scene.finish(read_beyond, drop);
     scene.finish(writer, drop);

@@ -10,7 +10,7 @@
 //!
 //! The double also checks permissions: by a mode that has not expired, and by the last owner that the kernel was told,
 //! however long ago. Here only a reply with an owner overtakes an owner, because the mount's core foresees no more. Its
-//! shell handles the other cases (docs/decisions: the kernel's rights).
+//! shell handles the other cases (docs/decisions: dropped attributes).
 
 pub(crate) mod directories;
 mod pages;

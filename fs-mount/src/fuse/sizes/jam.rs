@@ -13,10 +13,10 @@
 //! sees that answer, and the kernel clears nothing that the thread would not clear anyway.
 
 use super::bounds::{Unsent, Untaken};
-use super::inode::Inode;
 use super::progress::{Observer, Progress};
 use super::{File, Sizes};
 use crate::fuse::Who;
+use crate::fuse::inode::{Inode, this_thread};
 use baton_core::types::{Attr, Ino};
 use std::io;
 use std::sync::Arc;
@@ -36,11 +36,11 @@ impl Sizes {
 
     /// Begins the `stat` that gives the kernel the size of this reply again.
     pub(super) fn restore(self: &Arc<Self>, inode: &Inode, ino: Ino, reply: &Untaken) -> io::Result<JoinHandle<bool>> {
-        let (sizes, number) = (self.clone(), reply.number);
-        inode.on_thread(move |inode| {
-            let thread = rustix::thread::gettid().as_raw_pid().cast_unsigned();
+        let (sizes, inode, number) = (self.clone(), inode.clone(), reply.number);
+        self.inodes.on_thread(move || {
+            let thread = this_thread();
             sizes.with(ino, |file| file.restoring.insert(thread, number));
-            let is_answered = inode.refresh();
+            let is_answered = inode.refresh().is_ok();
             sizes.with(ino, |file| file.restoring.remove(&thread));
             is_answered
         })

@@ -7,7 +7,7 @@
 //!
 //! This module sees all replies about open files, and knows the [`bounds`] of the kernel's size from them. Nearly all
 //! replies go out at once. The others wait on a thread of their own, which follows the [`progress`] of earlier replies
-//! and looks at the [`inode`] as a program would.
+//! and looks at the [inode](super::inode) as a program would.
 //!
 //! Invariants, with the limits that docs/semantics names:
 //! * a short page goes to the kernel only while the kernel's size is not beyond the page's bytes ([`readers`]);
@@ -17,15 +17,17 @@
 //! * the kernel gets no made-up size, and gets the sizes of a cached file in their order.
 
 mod bounds;
-mod inode;
 mod jam;
 mod progress;
 mod readers;
 
 use super::answer::Refuse;
+use super::hold::hold;
+use super::inode::Inodes;
 use super::kernel::HeldReplies;
 use super::procfs::poll;
-use super::{Caller, Kept, OnDone, Who};
+use super::refresh::Refresher;
+use super::{Kept, OnDone, Who};
 use crate::poison::unpoisoned;
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::mount::{Call, Done, Pages};
@@ -33,19 +35,16 @@ use baton_core::types::{Attr, Errno, Ino, Kind};
 use bounds::{Bounds, Effect, Unsent, Untaken};
 use progress::{Observer, Progress};
 use std::collections::BTreeMap;
-use std::sync::mpsc::channel;
-use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, Once};
 use std::time::{Duration, Instant};
 
 /// The longest wait for another thread.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Sizes {
-    caller: Arc<dyn Caller>,
-    device: OnceLock<String>,
+    refresher: Arc<Refresher>,
+    inodes: Arc<Inodes>,
     files: Mutex<BTreeMap<Ino, File>>,
-    /// Each [`inode::Inode`] has a clone, because it may be waiting for this mount.
-    inodes: Arc<()>,
     /// Makes sure that hidden readers are logged only once.
     unseen: Once,
 }
@@ -95,13 +94,8 @@ impl<R: Refuse> Refuse for Written<R> {
 
 /// Noting the sizes in replies.
 impl Sizes {
-    pub(super) fn new(caller: Arc<dyn Caller>) -> Sizes {
-        Sizes { caller, device: OnceLock::new(), files: Mutex::default(), inodes: Arc::default(), unseen: Once::new() }
-    }
-
-    /// Takes the mount's device, given as `major:minor`.
-    pub(super) fn set_device(&self, device: String) {
-        let _already = self.device.set(device);
+    pub(super) fn new(refresher: Arc<Refresher>, inodes: Arc<Inodes>) -> Sizes {
+        Sizes { refresher, inodes, files: Mutex::default(), unseen: Once::new() }
     }
 
     /// Returns the function for the end of any call but a write, which notes the sizes in the reply.
@@ -273,22 +267,6 @@ impl HeldReplies for Sizes {
     }
 
     fn finish(&self) {
-        poll(PATIENCE, || (Arc::strong_count(&self.inodes) == 1).then_some(()));
-    }
-}
-
-/// Has a reply wait on a thread of its own. The kernel's threads and its limit on readahead bound their number. `reply`
-/// is told whether it may wait: it runs here if no thread can be started.
-fn hold<F: FnOnce(bool) + Send + 'static>(reply: F) {
-    let (give, take) = channel::<F>();
-    match std::thread::Builder::new().name("baton-size".into()).spawn(move || take.recv().map(|reply| reply(true))) {
-        Ok(_detached) => drop(give.send(reply)),
-        Err(error) => {
-            static LOGGED: Once = Once::new();
-            LOGGED.call_once(|| {
-                tracing::warn!(%error, "no thread can check a file's size, so a read may end at an old one");
-            });
-            reply(false);
-        }
+        poll(PATIENCE, || (!self.inodes.are_in_use()).then_some(()));
     }
 }

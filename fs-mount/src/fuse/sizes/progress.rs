@@ -1,7 +1,7 @@
 //! Finds out in `/proc` how far a thread has got with its reply.
 
 use super::bounds::Untaken;
-use super::inode::STAT_THREAD;
+use crate::fuse::inode::STAT_THREAD;
 use crate::fuse::{procfs, status_field};
 use std::collections::BTreeMap;
 use std::time::Duration;

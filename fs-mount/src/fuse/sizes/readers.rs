@@ -1,7 +1,7 @@
 //! # Replies after which a program goes by the kernel's size
 //!
 //! ```text
-//!   short READ, or a reader's GETATTR --fits the bounds-------------------------------> kernel
+//!   short READ, or a program's GETATTR --fits the bounds------------------------------> kernel
 //!        ^          |                                                                     ^
 //!        |          +--> wait for earlier replies --> look at the kernel's size --fits----+
 //!        |                       ^                              |
@@ -10,9 +10,10 @@
 //! The `stat` comes back to this mount, and is answered like any other.
 
 use super::bounds::{Span, Untaken};
-use super::inode::Inode;
 use super::progress::{Observer, Progress};
-use super::{File, Sizes, hold};
+use super::{File, Sizes};
+use crate::fuse::hold::hold;
+use crate::fuse::inode::Inode;
 use crate::fuse::procfs::{is_hidden, poll};
 use crate::fuse::{Kept, OnDone, Who};
 use baton_core::meta::Answer;
@@ -91,11 +92,11 @@ impl Sizes {
 
     fn check(self: Arc<Self>, mut reader: Reader, (ino, span): (Ino, Span), outcome: Outcome, kept: Kept) {
         let pid = reader.who.pid;
-        let Some(inode) = self.device.get().and_then(|device| Inode::find(pid, device, ino, &self.inodes)) else {
+        let Some(inode) = self.inodes.find(pid, ino) else {
             if !self.unseen.is_completed() && is_hidden(pid) {
                 self.unseen.call_once(|| {
                     tracing::warn!(
-                        "a program that this mount cannot see reads a file whose size changes, and may find a wrong end. \
+                        "a program that this mount cannot see uses a file whose size changes, and may find a wrong end. \
                          Run the mount as root with CAP_SYS_PTRACE, in the host's pid namespace. This is logged only once"
                     );
                 });
@@ -105,7 +106,7 @@ impl Sizes {
         let fits = self.bring_within(inode, ino, &span, reader.has_pages());
         if !fits && reader.repeats < REPEATS_MAX {
             reader.repeats += 1;
-            return self.caller.call(reader.who, reader.call.clone(), self.clone().end_of(reader));
+            return self.refresher.call(reader.who, reader.call.clone(), self.clone().end_of(reader));
         }
         if !fits {
             tracing::warn!(inode = ino.0, "the kernel does not take a file's size, so a read may end at an old one");
@@ -145,11 +146,15 @@ impl Sizes {
             } else if cached.is_some_and(|size| span.contains(&size)) {
                 return self.with(ino, |file| file.bounds.confirm(span, replies)).filter(|is_sure| *is_sure);
             } else {
-                asking = asking.take().or_else(|| inode.on_thread(Inode::refresh).ok());
+                self.refresher.hold_writes(ino);
+                let inode = inode.clone();
+                asking = asking.take().or_else(|| self.inodes.on_thread(move || inode.refresh().is_ok()).ok());
             }
             None
         };
-        poll(FRESH, look) == Some(true)
+        let fits = poll(FRESH, look) == Some(true);
+        self.refresher.release_writes(ino);
+        fits
     }
 }
 

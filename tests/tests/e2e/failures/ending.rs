@@ -122,7 +122,7 @@ fn a_mount_ends_when_it_is_told_to_though_its_files_are_in_use_without_its_path(
     assert!(mount.process().said().contains("programs still use its files"));
 }
 
-/// Python maps files for us: this workspace has no unsafe code.
+/// Python maps files for us: a mapping would need unsafe code.
 fn maps_and_writes(scene: &Scene) -> Child {
     std::fs::write(scene.mount.path("map"), vec![7; 4 << 20]).unwrap();
     let script = "import mmap,time\n\

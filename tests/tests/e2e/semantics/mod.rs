@@ -2,6 +2,7 @@
 
 pub(crate) mod ahead;
 mod bulk;
+mod busy;
 mod caches;
 mod cat_echo;
 mod costs;

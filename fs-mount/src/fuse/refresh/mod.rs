@@ -1,0 +1,238 @@
+//! # Attributes that the kernel has dropped
+//!
+//! The kernel drops the attributes in an answer if a write, a notice or another answer overtakes it. It then checks the
+//! program's permissions by the rights that it had before, and ends a `sendfile` at its old size. So the mount remembers
+//! what it has [`shown`], and a reply waits for a refresh if the kernel may have missed a change:
+//!
+//! ```text
+//!   LOOKUP, GETATTR with new rights --+                                           +--> call again --> kernel
+//!                                     +--> hold writes, stat until one is taken --+
+//!   OPEN with a new size -------------+                                           +-----------------> kernel
+//! ```
+//! Once a file is open, [`sizes`](super::sizes) looks after its size.
+//!
+//! Invariants, with the limits that docs/semantics names:
+//! * a program goes on only when the kernel's rights are no older than the program's request;
+//! * a reader gets its descriptor only when the kernel's size is no older than its request;
+//! * the kernel may keep a name only if it has the rights of the name's object;
+//! * no attributes are sent late, because a query that has waited is made again;
+//! * a call waits for one refresh at most, and the mount's own `stat` waits for none.
+
+mod shown;
+
+use super::helper::is_root;
+use super::hold::hold;
+use super::inode::{Attributes, Inodes};
+use super::procfs::poll;
+use super::{Caller, Kept, OnDone, Who};
+use crate::clock;
+use crate::poison::unpoisoned;
+use baton_core::meta::ops::{Lookup, LookupName, WriteAt};
+use baton_core::meta::{Answer, Op, Query};
+use baton_core::mount::{Call, Done};
+use baton_core::types::{Errno, Ino, Kind};
+use rustix::thread::{CapabilitySet, capabilities};
+use shown::Shown;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, MutexGuard, Once};
+use std::time::Duration;
+
+/// The longest wait for a refresh, which outlasts an election. There has to be a limit, because held writes can fill the
+/// mount's [room](super::room), and then nobody reads the kernel's requests.
+const REFRESH_MAX: Duration = Duration::from_secs(5);
+/// The most times that one refresh has the kernel ask. Notices and copies go on meanwhile, and overtake some answers.
+const STATS_MAX: usize = 32;
+
+pub(super) struct Refresher {
+    caller: Arc<dyn Caller>,
+    inodes: Arc<Inodes>,
+    /// Whether this process may open objects by their handles. Otherwise no reply waits.
+    is_able: bool,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    shown: Shown,
+    /// The objects that are being refreshed, each with the writes that wait for that.
+    held_writes: BTreeMap<Ino, Vec<(Who, Call, OnDone)>>,
+}
+
+impl Refresher {
+    pub(super) fn new(caller: Arc<dyn Caller>, inodes: Arc<Inodes>) -> Refresher {
+        let is_able = capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::DAC_READ_SEARCH));
+        if !is_able && is_root() {
+            tracing::info!(
+                "without CAP_DAC_READ_SEARCH, the kernel may go by the old mode, owner or size of a busy file"
+            );
+        }
+        Refresher { caller, inodes, is_able, state: Mutex::default() }
+    }
+
+    /// Passes a call on, and notes the attributes in its reply.
+    pub(super) fn call(self: &Arc<Self>, who: Who, call: Call, done: OnDone) {
+        let done = match &call {
+            // A copy or an allocation must not wait, because the kernel drops all answers while they extend the file.
+            &Call::Write { ino, mapped: false, .. } => match self.state().held_writes.get_mut(&ino) {
+                Some(held) => return held.push((who, call, done)),
+                None => done,
+            },
+            _ if !self.is_able => done,
+            // A refresh has named an object that is no longer in the kernel's tree. Putting it there could need a lock
+            // that the waiting program holds.
+            Call::Ask(Query::Lookup(Lookup { name: LookupName::Dot | LookupName::DotDot, .. }))
+                if self.inodes.is_own(who.pid) =>
+            {
+                return done(Err(Errno::ESTALE), Kept::default());
+            }
+            Call::Ask(Query::Lookup(_) | Query::GetAttr(_)) => self.clone().check_rights(who, call.clone(), done),
+            Call::Ask(Query::ReadDir(_)) => self.clone().note_answer(done),
+            Call::Create(_) | Call::Do(Op::SetAttr(_) | Op::Link(_) | Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_)) => {
+                self.clone().note_change(done)
+            }
+            _ => done,
+        };
+        self.pass_on(who, call, done);
+    }
+
+    fn pass_on(&self, who: Who, call: Call, done: OnDone) {
+        if let Some((ino, at, len)) = written_by(&call) {
+            self.state().shown.write(ino, at, len, clock::now());
+        }
+        self.caller.call(who, call, done);
+    }
+
+    /// Returns the function for the end of a call. If the call opens a file for reading, the function calls `done` when
+    /// the kernel has the file's size.
+    pub(super) fn check_size(self: Arc<Self>, call: &Call, done: OnDone) -> OnDone {
+        if !self.is_able || !matches!(call, Call::Open { read: true, .. } | Call::Open { exec: true, .. }) {
+            return done;
+        }
+        Box::new(move |outcome, kept| {
+            let Ok(Done::Opened { attr, .. }) = &outcome else { return done(outcome, kept) };
+            if attr.kind != Kind::File || self.state().shown.has_size(attr) {
+                return done(outcome, kept);
+            }
+            let (ino, offered) = (attr.ino, attr.into());
+            hold(move |may_wait| {
+                if may_wait {
+                    self.refresh(ino, offered);
+                }
+                done(outcome, kept);
+            });
+        })
+    }
+
+    /// Returns the function for the end of a query, which calls `done` when the kernel has the answer's rights.
+    fn check_rights(self: Arc<Self>, who: Who, call: Call, done: OnDone) -> OnDone {
+        Box::new(move |outcome, kept| {
+            let Ok(Done::Answer(answer @ Answer::Attr(attr))) = &outcome else { return done(outcome, kept) };
+            let is_taken = self.offer(answer);
+            if is_taken || self.inodes.is_own(who.pid) {
+                return done(outcome, kept);
+            }
+            let (ino, offered) = (attr.ino, attr.into());
+            hold(move |may_wait| {
+                if !may_wait {
+                    return done(outcome, Kept { entry: None, ..kept });
+                }
+                self.refresh(ino, offered);
+                self.caller.call(who, call, self.clone().note_answer(done));
+            });
+        })
+    }
+
+    /// Returns the function for the end of a query that does not wait. If the kernel may miss any rights in the answer,
+    /// it has to look the names up again.
+    fn note_answer(self: Arc<Self>, done: OnDone) -> OnDone {
+        Box::new(move |outcome, kept| {
+            let Ok(Done::Answer(answer)) = &outcome else { return done(outcome, kept) };
+            let is_taken = self.offer(answer);
+            done(outcome, Kept { entry: kept.entry.filter(|_| is_taken), ..kept });
+        })
+    }
+
+    fn note_change(self: Arc<Self>, done: OnDone) -> OnDone {
+        Box::new(move |outcome, kept| {
+            if let Ok(Done::Answer(Answer::Attr(attr)) | Done::Opened { attr, .. }) = &outcome {
+                self.state().shown.set(attr, clock::now());
+            }
+            done(outcome, kept);
+        })
+    }
+
+    /// Notes all attributes in an answer. Returns whether the kernel will have their rights.
+    fn offer(&self, answer: &Answer) -> bool {
+        let (shown, now) = (&mut self.state().shown, clock::now());
+        match answer {
+            Answer::Attr(attr) => shown.offer(attr, now),
+            Answer::Listing { entries, .. } => {
+                entries.iter().flat_map(|entry| &entry.attr).filter(|attr| !shown.offer(attr, now)).count() == 0
+            }
+            _ => true,
+        }
+    }
+
+    /// Brings the kernel's attributes of an object up to date, and holds its writes meanwhile.
+    fn refresh(self: &Arc<Self>, ino: Ino, offered: Attributes) {
+        let this = self.clone();
+        let asking = self.inodes.on_thread(move || {
+            if let Some(taken) = this.ask_until_taken(ino).unwrap_or_else(|why| is_final(&why).then_some(offered)) {
+                this.state().shown.confirm(ino, taken);
+            }
+        });
+        let Ok(asking) = asking else { return };
+        poll(REFRESH_MAX, || {
+            self.hold_writes(ino);
+            asking.is_finished().then_some(())
+        });
+        self.release_writes(ino);
+    }
+
+    /// Has new writes to a file wait, so that they overtake no answer. Any waiting thread releases them when it is
+    /// done, so that they cannot starve. The others have to repeat this call.
+    pub(super) fn hold_writes(&self, ino: Ino) {
+        self.state().held_writes.entry(ino).or_default();
+    }
+
+    pub(super) fn release_writes(&self, ino: Ino) {
+        let writes = self.state().held_writes.remove(&ino);
+        for (who, write, done) in writes.into_iter().flatten() {
+            self.pass_on(who, write, done);
+        }
+    }
+
+    /// Has the kernel ask until it has taken an answer, and returns that answer.
+    fn ask_until_taken(&self, ino: Ino) -> io::Result<Option<Attributes>> {
+        let inode = self.inodes.open(ino)?;
+        (0..STATS_MAX).find_map(|_| inode.refresh().transpose()).transpose()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        unpoisoned(self.state.lock())
+    }
+}
+
+/// Returns the file, the position and the length of a call after which the kernel extends the file by itself.
+fn written_by(call: &Call) -> Option<(Ino, WriteAt, u64)> {
+    match call {
+        Call::Write { ino, at, data, mapped: false, .. } => Some((*ino, *at, data.len() as u64)),
+        Call::Do(Op::CopyRange(op)) => Some((op.to, WriteAt::Offset(op.to_offset), op.len)),
+        Call::Do(Op::Fallocate(op)) if !op.keep_size => Some((op.ino, WriteAt::Offset(op.offset), op.len)),
+        _ => None,
+    }
+}
+
+/// Whether another refresh would fail in the same way. Logs the first unexpected failure.
+fn is_final(error: &io::Error) -> bool {
+    static LOGGED: Once = Once::new();
+    match error.kind() {
+        ErrorKind::TimedOut => return false,
+        ErrorKind::StaleNetworkFileHandle | ErrorKind::NotFound => {}
+        _ => LOGGED.call_once(|| {
+            tracing::warn!(%error, "the kernel may go by the old mode, owner or size of a busy file. This is logged only once");
+        }),
+    }
+    true
+}
