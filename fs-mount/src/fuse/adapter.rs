@@ -8,7 +8,7 @@ use super::convert::{
     xattr_name,
 };
 use super::lock_kind::lock_kind;
-use super::sizes::Written;
+use super::sizes::{Use, Written};
 use super::{Adapter, Caller, Kept, OnDone, features, listing};
 use baton_core::limits::COPY_MAX;
 use baton_core::meta::locks::LockKind;
@@ -63,11 +63,15 @@ impl<C: Caller> Filesystem for Adapter<C> {
         }
     }
 
-    fn getattr(&self, request: &Request, number: INodeNo, _fh: Option<FileHandle>, reply: ReplyAttr) {
+    fn getattr(&self, request: &Request, number: INodeNo, fh: Option<FileHandle>, reply: ReplyAttr) {
         let (who, call) = (who(request), ask(GetAttr { ino: self.root.ino(number) }));
         let done: OnDone = Box::new(move |result, kept| answer::shown(reply, result, kept));
-        // `read` and `lseek` go by the kernel's size, and so do `sendfile`, `copy_file_range` and mappings after `fstat`.
-        if self.inodes.is_own(who.pid) { self.call(who, call, done) } else { self.call_for_reader(who, call, done) }
+        // `read` and `lseek` name their handle. `sendfile`, `copy_file_range` and mappings rely on an earlier `fstat`.
+        match fh {
+            Some(_) => self.call_for_reader(who, call, Use::Seeks, done),
+            None if self.inodes.is_own(who.pid) => self.call(who, call, done),
+            None => self.call_for_reader(who, call, Use::Reads, done),
+        }
     }
 
     fn setattr(

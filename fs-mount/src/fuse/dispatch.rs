@@ -8,7 +8,7 @@ use super::listing::Capacity;
 use super::polling::Polling;
 use super::refresh::Refresher;
 use super::room::Room;
-use super::sizes::Sizes;
+use super::sizes::{Sizes, Use};
 use super::{Caller, Kept, MountOptions, OnDone, Root, Who};
 use baton_core::mount::{Call, Done};
 use baton_core::types::Errno;
@@ -66,8 +66,8 @@ impl<C: Caller> Adapter<C> {
     }
 
     /// Begins a call after which the program goes by the kernel's size of the file.
-    pub(super) fn call_for_reader(&self, who: Who, call: Call, done: OnDone) {
-        let done = self.sizes.guard(who, &call, done);
+    pub(super) fn call_for_reader(&self, who: Who, call: Call, uses: Use, done: OnDone) {
+        let done = self.sizes.guard(who, &call, uses, done);
         self.begin(who, call, done);
     }
 

@@ -7,7 +7,7 @@ use baton_core::types::{Errno, Ino};
 use baton_fs_mount::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, status_field};
 use rustix::fs::{Advice, AtFlags, Mode, OFlags, StatxFlags, fadvise, open, statx};
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{Seek, SeekFrom, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -125,7 +125,7 @@ impl Scene {
     }
 
     /// Finishes a read while a notice overtakes each reply to the reader. `on_stat` runs when the mount itself asks.
-    fn overtake(&self, read: JoinHandle<String>, mut on_stat: impl FnMut()) -> String {
+    fn overtake<T>(&self, read: JoinHandle<T>, mut on_stat: impl FnMut()) -> T {
         let (ino, mut reader) = (Ino(self.elsewhere.metadata().unwrap().ino()), None);
         self.finish(read, |who| match *reader.get_or_insert(who) == who {
             true => self.caller.kernel.get().unwrap().forget_at_once(ino),
@@ -162,6 +162,19 @@ fn a_read_ends_where_another_mount_has_cut_the_file() {
     let scene = Scene::new();
     scene.elsewhere.set_len(3).unwrap();
     assert_eq!(scene.overtaken_read(|| ()), "old");
+}
+
+/// A seek that waited for one certain size would make the file grow beyond its old one.
+#[test]
+fn a_seek_finds_the_end_of_a_file_that_another_mount_has_cut_and_goes_on_writing() {
+    let scene = Scene::new();
+    scene.elsewhere.set_len(40).unwrap();
+    scene.finish(scene.begin_lookup(), drop);
+    scene.elsewhere.set_len(3).unwrap();
+    let mut reader = scene.reader.clone();
+    let seek = spawn(move || reader.seek(SeekFrom::End(0)).unwrap());
+    let end = scene.overtake(seek, || append(&scene.elsewhere, "x"));
+    assert!((3..40).contains(&end), "{end}");
 }
 
 #[test]

@@ -12,6 +12,7 @@
 //! Invariants, with the limits that docs/semantics names:
 //! * a short page goes to the kernel only while the kernel's size is not beyond the page's bytes ([`readers`]);
 //! * a reader goes on only when the kernel's size is at least the one in its reply ([`readers`]);
+//! * a seek goes on only when the kernel has lost any larger size from before its reply ([`readers`]);
 //! * the kernel's size of a cached file does not grow while a thread is about to clear pages below the new size, or is
 //!   set back before the thread gets a held page ([`jam`]);
 //! * the kernel gets no made-up size, and gets the sizes of a cached file in their order.
@@ -20,6 +21,8 @@ mod bounds;
 mod jam;
 mod progress;
 mod readers;
+
+pub(super) use readers::Use;
 
 use super::answer::Refuse;
 use super::hold::hold;
@@ -101,7 +104,7 @@ impl Sizes {
     /// Returns the function for the end of any call but a write, which notes the sizes in the reply.
     pub(super) fn watch(self: &Arc<Self>, who: Who, call: &Call, done: OnDone) -> OnDone {
         let extends = match call {
-            Call::Read { pages: true, .. } => return self.guard(who, call, done),
+            Call::Read { pages: true, .. } => return self.guard(who, call, Use::Reads, done),
             Call::Do(Op::Fallocate(op)) if !op.keep_size => Some((op.ino, op.offset.saturating_add(op.len))),
             Call::Do(Op::CopyRange(op)) => Some((op.to, op.to_offset)),
             Call::Ask(Query::GetAttr(_) | Query::Lookup(_) | Query::ReadDir(_))

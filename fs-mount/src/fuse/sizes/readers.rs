@@ -30,9 +30,19 @@ const REPEATS_MAX: u32 = 50;
 
 type Outcome = Result<Done, Errno>;
 
+/// The way in which a program uses the kernel's size after a reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::fuse) enum Use {
+    /// It reads up to there. A size that is too large does no harm before a short page arrives.
+    Reads,
+    /// It may also seek there.
+    Seeks,
+}
+
 struct Reader {
     who: Who,
     call: Call,
+    uses: Use,
     done: OnDone,
     repeats: u32,
 }
@@ -43,13 +53,16 @@ impl Reader {
     }
 
     /// Returns the sizes with which the kernel makes the right use of an outcome, unless all sizes will do.
-    fn needs(&self, outcome: &Outcome) -> Option<(Ino, Span)> {
+    fn needs(&self, outcome: &Outcome, sizes: &Sizes) -> Option<(Ino, Span)> {
         match (&self.call, outcome.as_ref().ok()?) {
             (&Call::Read { ino, offset, len, .. }, Done::Data(pieces)) => {
                 let found: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
                 (found < len.into()).then_some((ino, 0..=offset + found))
             }
-            (_, Done::Answer(Answer::Attr(attr))) => Some((attr.ino, attr.size..=u64::MAX)),
+            (_, Done::Answer(Answer::Attr(attr))) => {
+                let was_cut = sizes.with(attr.ino, |file| !file.bounds.are_within(&(0..=attr.size)))?;
+                Some((attr.ino, attr.size..=if was_cut && self.uses == Use::Seeks { attr.size } else { u64::MAX }))
+            }
             _ => None,
         }
     }
@@ -65,12 +78,12 @@ impl Reader {
 
 impl Sizes {
     /// Returns the function for the end of a reader's call, which calls `done` when the kernel's size fits the reply.
-    pub(in crate::fuse) fn guard(self: &Arc<Self>, who: Who, call: &Call, done: OnDone) -> OnDone {
-        self.clone().end_of(Reader { who, call: call.clone(), done, repeats: 0 })
+    pub(in crate::fuse) fn guard(self: &Arc<Self>, who: Who, call: &Call, uses: Use, done: OnDone) -> OnDone {
+        self.clone().end_of(Reader { who, call: call.clone(), uses, done, repeats: 0 })
     }
 
     fn end_of(self: Arc<Self>, reader: Reader) -> OnDone {
-        Box::new(move |outcome, kept| match reader.needs(&outcome) {
+        Box::new(move |outcome, kept| match reader.needs(&outcome, &self) {
             Some((ino, span)) if self.with(ino, |file| reader.is_sure_of(file, &span)) == Some(false) => {
                 let pages = self.with(ino, |file| file.held_pages.clone()).filter(|_| reader.has_pages());
                 hold(move |may_wait| {
@@ -146,6 +159,9 @@ impl Sizes {
             } else if cached.is_some_and(|size| span.contains(&size)) {
                 return self.with(ino, |file| file.bounds.confirm(span, replies)).filter(|is_sure| *is_sure);
             } else {
+                // The kernel may never have the reply's size of a growing file. This ends the repeats of such a seek.
+                let seen = 0..=cached.unwrap_or(u64::MAX).max(*span.end());
+                self.with(ino, |file| file.bounds.confirm(&seen, replies));
                 self.refresher.hold_writes(ino);
                 let inode = inode.clone();
                 asking = asking.take().or_else(|| self.inodes.on_thread(move || inode.refresh().is_ok()).ok());
