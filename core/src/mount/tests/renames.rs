@@ -13,6 +13,14 @@ fn rename_f_to_g() -> Op {
     rename("f", "g", RenameHow::Replace)
 }
 
+/// Returns a mount whose kernel knows `f`, and whose rename of it to `g` is under way.
+fn renaming_known_name() -> Script {
+    let mut s = Script::leased(&lookup("f"));
+    s.learn(&lookup("f"), of_name("f"));
+    s.call(Call::Do(rename_f_to_g()));
+    s
+}
+
 #[test]
 fn the_kernel_keeps_no_names_of_a_directory_that_was_recalled_during_a_change() {
     let mut s = Script::leased(&lookup("h"));
@@ -45,9 +53,7 @@ fn an_owner_changes_when_the_kernel_has_lost_the_name_of_a_second_rename() {
 /// Seed 17214: such a name was renamed, and a `chown` did not reach the new one.
 #[test]
 fn a_name_without_its_record_gets_no_time() {
-    let mut s = Script::leased(&lookup("f"));
-    s.learn(&lookup("f"), of_name("f"));
-    s.call(Call::Do(rename_f_to_g()));
+    let mut s = renaming_known_name();
     s.done(1);
     s.out.clear();
     assert_eq!(s.learn(&lookup("g"), of_file()).entry, 0);
@@ -56,9 +62,7 @@ fn a_name_without_its_record_gets_no_time() {
 
 #[test]
 fn after_a_rename_the_new_name_is_the_kernels_for_as_long_as_the_old_one_was() {
-    let mut s = Script::leased(&lookup("f"));
-    s.learn(&lookup("f"), of_name("f"));
-    s.call(Call::Do(rename_f_to_g()));
+    let mut s = renaming_known_name();
     s.out.clear();
     s.done(1);
     s.out.clear();
@@ -128,9 +132,7 @@ fn a_full_cache_does_not_give_back_the_new_name_of_a_rename_under_way() {
 /// The reply tells the kernel the owner, and the kernel holds the directory until then.
 #[test]
 fn an_owner_changes_though_the_name_is_being_renamed() {
-    let mut s = Script::leased(&lookup("f"));
-    s.learn(&lookup("f"), of_name("f"));
-    s.call(Call::Do(rename_f_to_g()));
+    let mut s = renaming_known_name();
     s.out.clear();
     s.says(ToMount::Recall(vec![RIGHTS]));
     s.wait(50_000);
