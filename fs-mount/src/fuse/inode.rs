@@ -3,7 +3,7 @@
 
 use super::Root;
 use super::convert::{GENERATION, permissions};
-use super::procfs::{self, Syscall, leads_to};
+use super::procfs::{first_argument, leads_to};
 use crate::poison::unpoisoned;
 use baton_core::types::{Attr, Ino};
 use fuser::INodeNo;
@@ -59,14 +59,10 @@ impl Inodes {
         let _already = self.place.set((mount_point, device));
     }
 
-    /// Finds a file among the descriptors of a thread, unless its system call goes by a path. Descriptors need neither a
-    /// lock nor a request.
+    /// Finds a file among the descriptors of a thread. Unlike a path, they need neither a lock nor a request.
     pub(super) fn find(&self, thread: u32, file: Ino) -> Option<Inode> {
         // The first argument of a `read` spares the search through thousands of descriptors.
-        let likely = procfs::read(thread, "syscall").and_then(|shown| Some(Syscall::parse(&shown)?.arguments[0]));
-        if likely == Some(libc::AT_FDCWD.cast_unsigned()) {
-            return None;
-        }
+        let likely = first_argument(thread);
         let all = fs::read_dir(format!("/proc/{thread}/fd")).ok()?;
         let all = all.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
         likely.into_iter().chain(all).filter(|number| may_be(thread, *number, file)).find_map(|number| {

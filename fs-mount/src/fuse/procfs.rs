@@ -26,6 +26,11 @@ impl Syscall {
     }
 }
 
+/// Returns the first argument of the system call in which a thread sleeps.
+pub(super) fn first_argument(thread: u32) -> Option<u32> {
+    Some(Syscall::parse(&read(thread, "syscall")?)?.arguments[0])
+}
+
 /// Returns the beginning of one of a thread's files, with as few system calls as possible.
 pub(super) fn read(thread: u32, name: &str) -> Option<String> {
     let mut text = [0; 64];

@@ -2,7 +2,7 @@
 //!
 //! The kernel drops the attributes in an answer if a write, a notice or another answer overtakes it. It then checks the
 //! program's permissions by the rights that it had before, and ends a `sendfile` at its old size. So the mount remembers
-//! what it has [`shown`], and a reply waits for a refresh if the kernel may have missed a change:
+//! the attributes that it has [`shown`], and a reply waits for a refresh if the kernel may have missed a change:
 //!
 //! ```text
 //!   LOOKUP, GETATTR with new rights --+                                           +--> call again --> kernel
@@ -16,7 +16,7 @@
 //! * a reader gets its descriptor only when the kernel's size is no older than its request;
 //! * the kernel may keep a name only if it has the rights of the name's object;
 //! * no attributes are sent late, because a query that has waited is made again;
-//! * a call waits for one refresh at most, and the mount's own `stat` waits for none.
+//! * every wait has a limit, and the mount's own `stat` waits for no refresh.
 
 mod shown;
 

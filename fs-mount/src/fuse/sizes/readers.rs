@@ -14,11 +14,12 @@ use super::progress::{Observer, Progress};
 use super::{File, Sizes};
 use crate::fuse::hold::hold;
 use crate::fuse::inode::Inode;
-use crate::fuse::procfs::{is_hidden, poll};
+use crate::fuse::procfs::{first_argument, is_hidden, poll};
 use crate::fuse::{Kept, OnDone, Who};
 use baton_core::meta::Answer;
 use baton_core::mount::{Call, Done};
 use baton_core::types::{Errno, Ino};
+use nix::libc::AT_FDCWD;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -105,6 +106,10 @@ impl Sizes {
 
     fn check(self: Arc<Self>, mut reader: Reader, (ino, span): (Ino, Span), outcome: Outcome, kept: Kept) {
         let pid = reader.who.pid;
+        // A `stat` of a path is not worth a search through the descriptors. Pages may be read ahead during any call.
+        if !reader.has_pages() && first_argument(pid) == Some(AT_FDCWD.cast_unsigned()) {
+            return self.pass(reader, outcome, kept);
+        }
         let Some(inode) = self.inodes.find(pid, ino) else {
             if !self.unseen.is_completed() && is_hidden(pid) {
                 self.unseen.call_once(|| {
