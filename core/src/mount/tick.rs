@@ -27,7 +27,7 @@ impl MountMachine {
         self.journal.sweep();
         self.return_delegations();
         self.wake();
-        self.kernel.tick_locations(now).into_iter().for_each(|call| self.go_on(call, Running::let_go));
+        self.kernel.tick_held(now).into_iter().for_each(|call| self.go_on(call, Running::let_go));
         // Calls lose patience last, because everything above may have ended them.
         if self.hearing.has_to_ask(&self.calls, now) {
             // No copy can answer this question.

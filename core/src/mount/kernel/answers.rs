@@ -26,8 +26,15 @@ impl Kernel {
         }
     }
 
-    /// Whether a call that is about to end has to wait until the kernel has forgotten the old place of a directory.
+    /// Whether a call that is about to end has to wait until the kernel has forgotten the old place of a directory,
+    /// or the old pages of a file.
     pub(crate) fn hold_back(&mut self, id: CallId, running: &mut Running, end: &End, now: u64) -> bool {
+        let may_read = || matches!(&running.call, Call::Ask(Query::GetAttr(get)) if self.pages.has(get.ino));
+        if self.outdated.are_there(now) && may_read() {
+            running.under_copies = false;
+            self.outdated.hold_back(id);
+            return true;
+        }
         matches!(end, End::Done(done) if self.locations.hold_back(id, running, done, now))
     }
 
@@ -68,7 +75,8 @@ impl Kernel {
     fn validity(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
         let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running, mount));
         let is_under_copies = running.under_copies && mount.copies.lease.is_valid(mount.now);
-        if !is_under_copies || has_other_owner && running.call.finds_names() {
+        let readers_have_to_ask = self.outdated.are_there(mount.now) && !matches!(running.call, Call::Open { .. });
+        if !is_under_copies || readers_have_to_ask || has_other_owner && running.call.finds_names() {
             return Valid::default();
         }
         let found = outcome.as_ref().ok().and_then(End::shows);

@@ -70,9 +70,12 @@ impl Kernel {
         }
     }
 
-    /// Has the kernel forget the pages of all files that the mount has no copy of.
+    /// Has the kernel forget the pages of all files that the mount has no copy of. Their readers wait for that.
     pub(crate) fn forget_unprotected_pages(&mut self, mount: &mut Context<'_>) {
         self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
+        if let Some(notice) = self.pages.last_pending() {
+            self.outdated.wait_for(notice, mount.now);
+        }
     }
 
     pub(crate) fn begin_to_forget(&mut self, ino: Ino, part: Part, programs: Programs<'_>) -> Option<Vec<Part>> {

@@ -17,7 +17,8 @@
 //! The kernel checks permissions by itself (`default_permissions`). [`owners`] says what follows from that for names,
 //! and [`own`] what becomes of copies when this mount itself changes something. [`answers`] says what the kernel learns
 //! with each answer, and [`listings`] with a listing. [`lookups`] has the answers that are on their way, [`pages`] the
-//! bytes that the kernel has, [`locations`] the directories, and [`parents`] those whose names change.
+//! bytes that the kernel has, [`outdated`] those without a copy, [`locations`] the directories, and [`parents`]
+//! those whose names change.
 //!
 //! Invariant: the kernel's times end before the lease, and an object is returned only when they are over, or the kernel
 //! let go of it.
@@ -31,6 +32,7 @@ mod leaving;
 mod listings;
 mod locations;
 mod lookups;
+mod outdated;
 mod own;
 mod owners;
 mod pages;
@@ -52,6 +54,7 @@ use leaving::Leaving;
 use listings::Listings;
 use locations::Locations;
 use lookups::Lookups;
+use outdated::Outdated;
 use owners::{Owners, Unrecorded};
 use pages::Pages as KernelPages;
 use parents::Parents;
@@ -70,6 +73,7 @@ pub(super) struct Kernel {
     /// Objects that were asked back, and that the kernel may still know.
     leaving: BTreeMap<Object, Leaving>,
     pages: KernelPages,
+    outdated: Outdated,
     locations: Locations,
     listings: Listings,
     disputes: Disputes,
@@ -104,9 +108,9 @@ impl Kernel {
         !self.leaving.is_empty() || self.locations.is_waiting() || lease_ends && !self.pages.are_none()
     }
 
-    /// Returns the calls whose answers have waited for long enough for a place to be forgotten.
-    pub(super) fn tick_locations(&mut self, now: u64) -> Vec<CallId> {
-        self.locations.tick(now)
+    /// Returns the calls whose answers have waited for long enough for a place or for pages to be forgotten.
+    pub(super) fn tick_held(&mut self, now: u64) -> Vec<CallId> {
+        [self.locations.tick(now), self.outdated.let_go(now)].concat()
     }
 }
 
@@ -257,7 +261,8 @@ impl Kernel {
             &Forget::Pages { ino, ref parts, notice } => {
                 self.pages.forgotten(ino, parts.clone(), notice);
                 self.give_back_if_over(Object::Whole(ino), mount);
-                return Vec::new();
+                self.outdated.notice_is_done(notice, mount.now);
+                return self.outdated.let_go(mount.now);
             }
         };
         if let Some(leaving) = self.leaving.get_mut(&object) {
@@ -352,7 +357,7 @@ impl Kernel {
         self.leaving.clear();
         // The times that the kernel was given are over, or those who gave the copies out watch over them. Pages have no
         // such time.
-        self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
+        self.forget_unprotected_pages(mount);
         mount.out.push(Output::Tell(ToNode::Empty));
     }
 }

@@ -129,6 +129,11 @@ impl Pages {
         }
     }
 
+    /// Returns the number of the last notice, unless the kernel has carried it out.
+    pub(super) fn last_pending(&self) -> Option<u64> {
+        (!self.is_done(self.sent)).then_some(self.sent)
+    }
+
     /// Whether the kernel has carried out this notice.
     pub(super) fn is_done(&self, notice: u64) -> bool {
         notice <= self.done

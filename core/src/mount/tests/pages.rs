@@ -1,6 +1,6 @@
 //! Conversations about the pages that a kernel keeps.
 
-use super::copies::{WHOLE, of_file_with, stat};
+use super::copies::{WHOLE, lookup, of_file_with, of_name, stat};
 use super::*;
 use crate::meta::Fact;
 
@@ -406,4 +406,43 @@ fn a_full_cache_keeps_the_copy_of_a_file_whose_first_page_is_being_read() {
         s.mount.stats().copies
     };
     assert_eq!([false, true].map(copies_left), [0, 1]);
+}
+
+/// Returns a mount that was stopped beyond its lease and has a new one, and the notices that its kernel still has to take.
+fn with_an_outdated_page() -> (Script, Vec<Output>) {
+    let mut s = with_a_page();
+    s.wait(2_000_000);
+    let notices = std::mem::take(&mut s.out);
+    s.says(ToMount::Lease { sent: s.now, lasts: 900_000, date: TODAY, delegates: false });
+    s.out.clear();
+    (s, notices)
+}
+
+/// Seed 31956: the reply to a `chmod` had brought the new modification time, and a `read` showed the old page.
+#[test]
+fn a_reader_waits_for_a_second_at_most_until_outdated_pages_are_forgotten() {
+    for forgets in [true, false] {
+        let (mut s, notices) = with_an_outdated_page();
+        let call = s.call(Call::Ask(stat()));
+        let id = s.asked()[0];
+        s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts: of_file() });
+        assert!(!s.has_answered(call));
+        s.out = notices;
+        if forgets {
+            assert_eq!(s.forgets_pages(), [page(0)])
+        } else {
+            s.wait(1_000_000)
+        }
+        assert!(s.has_answered(call));
+    }
+}
+
+#[test]
+fn the_kernel_keeps_no_attributes_while_it_has_outdated_pages() {
+    let (mut s, notices) = with_an_outdated_page();
+    assert_eq!(s.learn(&lookup("f"), of_name("f")).attr, 0);
+    s.out = notices;
+    s.forgets_pages();
+    s.call(Call::Ask(lookup("f")));
+    assert!(s.valid().is_some_and(|valid| valid.attr > 0));
 }

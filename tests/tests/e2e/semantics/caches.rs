@@ -533,3 +533,27 @@ fn the_kernels_pages_show_what_the_other_mount_wrote() {
         }
     }
 }
+
+/// The kernel forgets a long file in many steps, and each step makes it drop the answer with the new modification time.
+#[test]
+fn a_mount_that_was_stopped_reads_no_old_page() {
+    const LEN: usize = 4 << 20;
+    if ran_alone() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    let mut bytes = vec![0; LEN];
+    let here = File::create(a.path("f")).unwrap();
+    here.write_all_at(&bytes, 0).and_then(|()| here.sync_all()).unwrap();
+    drop(here);
+    let (reader, there) = (File::open(a.path("f")).unwrap(), OpenOptions::new().write(true).open(b.path("f")).unwrap());
+    for round in 1..=3 {
+        reader.read_exact_at(&mut bytes, 0).unwrap();
+        a.process().signal(Signal::STOP);
+        let written = there.write_all_at(&[round], LEN as u64 - 1);
+        a.process().signal(Signal::CONT);
+        written.and_then(|()| reader.read_exact_at(&mut bytes[..1], LEN as u64 - 1)).unwrap();
+        assert_eq!(bytes[0], round);
+    }
+}
