@@ -29,10 +29,13 @@ impl Kernel {
     /// Whether a call that is about to end has to wait until the kernel has forgotten the old place of a directory,
     /// or the old pages of a file.
     pub(crate) fn hold_back(&mut self, id: CallId, running: &mut Running, end: &End, now: u64) -> bool {
-        let may_read = || matches!(&running.call, Call::Ask(Query::GetAttr(get)) if self.pages.has(get.ino));
-        if self.outdated.are_there(now) && may_read() {
-            running.under_copies = false;
-            self.outdated.hold_back(id);
+        if self.outdated.are_there(now)
+            && let Call::Ask(Query::GetAttr(get)) = &running.call
+            && let Some(notice) = self.pages.last_pending_of(get.ino)
+        {
+            // The answer will be old by then.
+            running.begin_again(now);
+            self.outdated.hold_back(id, notice);
             return true;
         }
         matches!(end, End::Done(done) if self.locations.hold_back(id, running, done, now))

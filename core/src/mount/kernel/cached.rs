@@ -73,8 +73,12 @@ impl Kernel {
     /// Has the kernel forget the pages of all files that the mount has no copy of. Their readers wait for that.
     pub(crate) fn forget_unprotected_pages(&mut self, mount: &mut Context<'_>) {
         self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
+        self.wait_for_notices(mount.now);
+    }
+
+    pub(super) fn wait_for_notices(&mut self, now: u64) {
         if let Some(notice) = self.pages.last_pending() {
-            self.outdated.wait_for(notice, mount.now);
+            self.outdated.wait_for(notice, now);
         }
     }
 

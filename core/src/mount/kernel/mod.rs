@@ -110,7 +110,7 @@ impl Kernel {
 
     /// Returns the calls whose answers have waited for long enough for a place or for pages to be forgotten.
     pub(super) fn tick_held(&mut self, now: u64) -> Vec<CallId> {
-        [self.locations.tick(now), self.outdated.let_go(now)].concat()
+        [self.locations.tick(now), self.outdated.let_go(&self.pages, now)].concat()
     }
 }
 
@@ -260,9 +260,14 @@ impl Kernel {
             Forget::Attr(ino) => Object::Whole(*ino),
             &Forget::Pages { ino, ref parts, notice } => {
                 self.pages.forgotten(ino, parts.clone(), notice);
+                // The kernel has kept these parts while the cluster was silent, and the silence may have ended since.
+                if !parts.is_empty() && self.outdated.are_there(mount.now) {
+                    self.pages.forget(ino, mount.programs, mount.out);
+                    self.wait_for_notices(mount.now);
+                }
                 self.give_back_if_over(Object::Whole(ino), mount);
                 self.outdated.notice_is_done(notice, mount.now);
-                return self.outdated.let_go(mount.now);
+                return self.outdated.let_go(&self.pages, mount.now);
             }
         };
         if let Some(leaving) = self.leaving.get_mut(&object) {

@@ -4,6 +4,7 @@
 //! new modification time. But a notice may overtake that answer, and the reply to a `chmod` sets the time without
 //! dropping anything. So a `read` has to ask for the attributes, and gets them only when the pages are forgotten.
 
+use super::pages::Pages;
 use crate::mount::call::CallId;
 
 /// The longest wait for one notice, which may itself wait for a page that the shell holds until such an answer has come.
@@ -14,7 +15,8 @@ pub(super) struct Outdated {
     /// The number of the last notice about such pages, and the end of the wait for the next one.
     notice: u64,
     until: u64,
-    waiting: Vec<CallId>,
+    /// The waiting calls, each with the number of its file's notice.
+    waiting: Vec<(CallId, u64)>,
 }
 
 impl Outdated {
@@ -30,12 +32,13 @@ impl Outdated {
         now < self.until
     }
 
-    pub(super) fn hold_back(&mut self, call: CallId) {
-        self.waiting.push(call);
+    pub(super) fn hold_back(&mut self, call: CallId, notice: u64) {
+        self.waiting.push((call, notice));
     }
 
-    /// Returns the waiting calls, if their wait is over.
-    pub(super) fn let_go(&mut self, now: u64) -> Vec<CallId> {
-        if self.are_there(now) { Vec::new() } else { std::mem::take(&mut self.waiting) }
+    /// Returns the calls whose wait is over.
+    pub(super) fn let_go(&mut self, pages: &Pages, now: u64) -> Vec<CallId> {
+        let all = !self.are_there(now);
+        self.waiting.extract_if(.., |(_, notice)| all || pages.is_done(*notice)).map(|(call, _)| call).collect()
     }
 }

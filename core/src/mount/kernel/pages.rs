@@ -134,6 +134,11 @@ impl Pages {
         (!self.is_done(self.sent)).then_some(self.sent)
     }
 
+    /// Returns the same for the notices about one file.
+    pub(super) fn last_pending_of(&self, ino: Ino) -> Option<u64> {
+        self.files.get(&ino).map(|file| file.notice).filter(|notice| !self.is_done(*notice))
+    }
+
     /// Whether the kernel has carried out this notice.
     pub(super) fn is_done(&self, notice: u64) -> bool {
         notice <= self.done

@@ -429,9 +429,12 @@ fn a_reader_waits_for_a_second_at_most_until_outdated_pages_are_forgotten() {
         assert!(!s.has_answered(call));
         s.out = notices;
         if forgets {
-            assert_eq!(s.forgets_pages(), [page(0)])
+            assert_eq!(s.forgets_pages(), [page(0)]);
         } else {
-            s.wait(1_000_000)
+            for _ in 0..5 {
+                s.says(ToMount::Lease { sent: s.now, lasts: 900_000, date: TODAY, delegates: false });
+                s.wait(200_000);
+            }
         }
         assert!(s.has_answered(call));
     }
@@ -445,4 +448,11 @@ fn the_kernel_keeps_no_attributes_while_it_has_outdated_pages() {
     s.forgets_pages();
     s.call(Call::Ask(lookup("f")));
     assert!(s.valid().is_some_and(|valid| valid.attr > 0));
+}
+
+#[test]
+fn outdated_pages_that_a_notice_has_left_get_another_one() {
+    let (mut s, _) = with_an_outdated_page();
+    s.give(Input::Forgot { what: Forget::Pages { ino: Ino(5), parts: vec![page(0)], notice: 1 }, knew: true });
+    assert_eq!(s.forgets_pages(), [page(0)]);
 }

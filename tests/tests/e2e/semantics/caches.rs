@@ -542,7 +542,7 @@ fn a_mount_that_was_stopped_reads_no_old_page() {
         return;
     }
     let cluster = Cluster::start();
-    let (a, b) = two(&cluster);
+    let (mut a, b) = two(&cluster);
     let mut bytes = vec![0; LEN];
     let here = File::create(a.path("f")).unwrap();
     here.write_all_at(&bytes, 0).and_then(|()| here.sync_all()).unwrap();
