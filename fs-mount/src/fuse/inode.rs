@@ -3,7 +3,7 @@
 
 use super::Root;
 use super::convert::{GENERATION, permissions};
-use super::procfs::{first_argument, leads_to};
+use super::procfs::leads_to;
 use crate::poison::unpoisoned;
 use baton_core::types::{Attr, Ino};
 use fuser::INodeNo;
@@ -60,9 +60,8 @@ impl Inodes {
     }
 
     /// Finds a file among the descriptors of a thread. Unlike a path, they need neither a lock nor a request.
-    pub(super) fn find(&self, thread: u32, file: Ino) -> Option<Inode> {
-        // The first argument of a `read` spares the search through thousands of descriptors.
-        let likely = first_argument(thread);
+    /// A `likely` one spares the search through thousands.
+    pub(super) fn find(&self, thread: u32, likely: Option<u32>, file: Ino) -> Option<Inode> {
         let all = fs::read_dir(format!("/proc/{thread}/fd")).ok()?;
         let all = all.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
         likely.into_iter().chain(all).filter(|number| may_be(thread, *number, file)).find_map(|number| {
@@ -118,16 +117,15 @@ impl Inodes {
 }
 
 impl Inode {
-    /// Returns the size that the kernel has at this moment.
-    pub(super) fn cached_size(&self) -> io::Result<u64> {
-        Ok(self.stat(AtFlags::STATX_DONT_SYNC)?.size)
+    /// Returns the attributes that the kernel has at this moment.
+    pub(super) fn cached(&self) -> io::Result<Attributes> {
+        self.stat(AtFlags::STATX_DONT_SYNC)
     }
 
-    /// Makes the kernel ask the mount. Returns the answer, unless the kernel has other attributes afterwards. This needs
-    /// a thread of its own, because the kernel waits for all pages that are being read after it has taken a new size.
-    pub(super) fn refresh(&self) -> io::Result<Option<Attributes>> {
-        let answer = self.stat(AtFlags::STATX_FORCE_SYNC)?;
-        Ok((self.stat(AtFlags::STATX_DONT_SYNC)? == answer).then_some(answer))
+    /// Makes the kernel ask the mount, and returns the answer, which the kernel may have dropped. This needs a thread of
+    /// its own, because the kernel waits for all pages that are being read after it has taken a new size.
+    pub(super) fn refresh(&self) -> io::Result<Attributes> {
+        self.stat(AtFlags::STATX_FORCE_SYNC)
     }
 
     fn stat(&self, how: AtFlags) -> io::Result<Attributes> {

@@ -243,6 +243,24 @@ fn the_size_does_not_grow_while_a_thread_is_about_to_clear_a_page() {
 }
 
 #[test]
+fn fstat_shows_each_new_size_while_a_page_is_being_read() {
+    for size in [12, 4] {
+        let scene = Scene::new();
+        let read = scene.begin_read(0);
+        scene.answer(scene.next());
+        let page = scene.next();
+
+        scene.elsewhere.set_len(size).unwrap();
+        let reader = scene.reader.clone();
+        let stat = spawn(move || reader.metadata().unwrap().len());
+        scene.answer(scene.next());
+        scene.answer(page);
+        assert_eq!(scene.finish(stat, drop), size);
+        assert!(scene.finish(read, drop).starts_with("old "));
+    }
+}
+
+#[test]
 fn a_late_append_is_undone_before_a_thread_clears_a_held_page() {
     if !rustix::process::geteuid().is_root() {
         return eprintln!("SKIPPED: only root sees that a thread waits to clear a page");

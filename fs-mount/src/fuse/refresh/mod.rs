@@ -35,7 +35,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 use shown::Shown;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::sync::{Arc, Mutex, MutexGuard, Once};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, Once};
 use std::time::Duration;
 
 /// The longest wait for a refresh, which outlasts an election. There has to be a limit, because held writes can fill the
@@ -49,15 +49,13 @@ pub(super) struct Refresher {
     inodes: Arc<Inodes>,
     /// Whether this process may open objects by their handles. Otherwise no reply waits.
     is_able: bool,
-    state: Mutex<State>,
+    /// Allocated only if it is used.
+    shown: LazyLock<Mutex<Shown>>,
+    /// The objects that are being refreshed, each with the writes that wait for that.
+    held_writes: Mutex<BTreeMap<Ino, Vec<Write>>>,
 }
 
-#[derive(Default)]
-struct State {
-    shown: Shown,
-    /// The objects that are being refreshed, each with the writes that wait for that.
-    held_writes: BTreeMap<Ino, Vec<(Who, Call, OnDone)>>,
-}
+type Write = (Who, Call, OnDone);
 
 impl Refresher {
     pub(super) fn new(caller: Arc<dyn Caller>, inodes: Arc<Inodes>) -> Refresher {
@@ -67,14 +65,14 @@ impl Refresher {
                 "without CAP_DAC_READ_SEARCH, the kernel may go by the old mode, owner or size of a busy file"
             );
         }
-        Refresher { caller, inodes, is_able, state: Mutex::default() }
+        Refresher { caller, inodes, is_able, shown: LazyLock::default(), held_writes: Mutex::default() }
     }
 
     /// Passes a call on, and notes the attributes in its reply.
     pub(super) fn call(self: &Arc<Self>, who: Who, call: Call, done: OnDone) {
         let done = match &call {
             // A copy or an allocation must not wait, because the kernel drops all answers while they extend the file.
-            &Call::Write { ino, mapped: false, .. } => match self.state().held_writes.get_mut(&ino) {
+            &Call::Write { ino, mapped: false, .. } => match unpoisoned(self.held_writes.lock()).get_mut(&ino) {
                 Some(held) => return held.push((who, call, done)),
                 None => done,
             },
@@ -97,8 +95,8 @@ impl Refresher {
     }
 
     fn pass_on(&self, who: Who, call: Call, done: OnDone) {
-        if let Some((ino, at, len)) = written_by(&call) {
-            self.state().shown.write(ino, at, len, clock::now());
+        if let Some((ino, at, len)) = written_by(&call).filter(|_| self.is_able) {
+            self.shown().write(ino, at, len, clock::now());
         }
         self.caller.call(who, call, done);
     }
@@ -111,7 +109,7 @@ impl Refresher {
         }
         Box::new(move |outcome, kept| {
             let Ok(Done::Opened { attr, .. }) = &outcome else { return done(outcome, kept) };
-            if attr.kind != Kind::File || self.state().shown.has_size(attr) {
+            if attr.kind != Kind::File || self.shown().has_size(attr) {
                 return done(outcome, kept);
             }
             let (ino, offered) = (attr.ino, attr.into());
@@ -156,7 +154,7 @@ impl Refresher {
     fn note_change(self: Arc<Self>, done: OnDone) -> OnDone {
         Box::new(move |outcome, kept| {
             if let Ok(Done::Answer(Answer::Attr(attr)) | Done::Opened { attr, .. }) = &outcome {
-                self.state().shown.set(attr, clock::now());
+                self.shown().set(attr, clock::now());
             }
             done(outcome, kept);
         })
@@ -164,7 +162,7 @@ impl Refresher {
 
     /// Notes all attributes in an answer. Returns whether the kernel will have their rights.
     fn offer(&self, answer: &Answer) -> bool {
-        let (shown, now) = (&mut self.state().shown, clock::now());
+        let (mut shown, now) = (self.shown(), clock::now());
         match answer {
             Answer::Attr(attr) => shown.offer(attr, now),
             Answer::Listing { entries, .. } => {
@@ -179,7 +177,7 @@ impl Refresher {
         let this = self.clone();
         let asking = self.inodes.on_thread(move || {
             if let Some(taken) = this.ask_until_taken(ino).unwrap_or_else(|why| is_final(&why).then_some(offered)) {
-                this.state().shown.confirm(ino, taken);
+                this.shown().confirm(ino, taken);
             }
         });
         let Ok(asking) = asking else { return };
@@ -193,11 +191,11 @@ impl Refresher {
     /// Has new writes to a file wait, so that they overtake no answer. Any waiting thread releases them when it is
     /// done, so that they cannot starve. The others have to repeat this call.
     pub(super) fn hold_writes(&self, ino: Ino) {
-        self.state().held_writes.entry(ino).or_default();
+        unpoisoned(self.held_writes.lock()).entry(ino).or_default();
     }
 
     pub(super) fn release_writes(&self, ino: Ino) {
-        let writes = self.state().held_writes.remove(&ino);
+        let writes = unpoisoned(self.held_writes.lock()).remove(&ino);
         for (who, write, done) in writes.into_iter().flatten() {
             self.pass_on(who, write, done);
         }
@@ -206,11 +204,17 @@ impl Refresher {
     /// Has the kernel ask until it has taken an answer, and returns that answer.
     fn ask_until_taken(&self, ino: Ino) -> io::Result<Option<Attributes>> {
         let inode = self.inodes.open(ino)?;
-        (0..STATS_MAX).find_map(|_| inode.refresh().transpose()).transpose()
+        for _ in 0..STATS_MAX {
+            let answer = inode.refresh()?;
+            if inode.cached()? == answer {
+                return Ok(Some(answer));
+            }
+        }
+        Ok(None)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        unpoisoned(self.state.lock())
+    fn shown(&self) -> MutexGuard<'_, Shown> {
+        unpoisoned(self.shown.lock())
     }
 }
 

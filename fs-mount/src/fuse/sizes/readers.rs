@@ -106,11 +106,12 @@ impl Sizes {
 
     fn check(self: Arc<Self>, mut reader: Reader, (ino, span): (Ino, Span), outcome: Outcome, kept: Kept) {
         let pid = reader.who.pid;
+        let descriptor = first_argument(pid);
         // A `stat` of a path is not worth a search through the descriptors. Pages may be read ahead during any call.
-        if !reader.has_pages() && first_argument(pid) == Some(AT_FDCWD.cast_unsigned()) {
+        if !reader.has_pages() && descriptor == Some(AT_FDCWD.cast_unsigned()) {
             return self.pass(reader, outcome, kept);
         }
-        let Some(inode) = self.inodes.find(pid, ino) else {
+        let Some(inode) = self.inodes.find(pid, descriptor, ino) else {
             if !self.unseen.is_completed() && is_hidden(pid) {
                 self.unseen.call_once(|| {
                     tracing::warn!(
@@ -135,7 +136,7 @@ impl Sizes {
     /// Has the kernel ask until its size is within this span. Returns `false` if the span may be out of date.
     fn bring_within(self: &Arc<Self>, inode: Inode, ino: Ino, span: &Span, has_pages: bool) -> bool {
         let (mut observer, mut first) = (Observer::default(), None);
-        let (mut asking, mut restoring) = (None, None);
+        let (mut asking, mut restoring, mut holds_writes) = (None, None, false);
         let look = || {
             // A file that was closed has no reader left.
             let Some((size, replies)) = self.with(ino, |file| (file.size, file.bounds.replies)) else {
@@ -157,7 +158,7 @@ impl Sizes {
             if self.progress(ino, |reply| reply.effect.may_leave(span), &mut observer).any(may_come) {
                 return None;
             }
-            let cached = inode.cached_size().ok();
+            let cached = inode.cached().ok().map(|attributes| attributes.size);
             let is_outgrown = |reply: &Untaken| reply.can_be_repeated() && cached > Some(reply.effect.size());
             if let Some(reply) = jam.filter(is_outgrown) {
                 restoring = restoring.take().or_else(|| self.restore(&inode, ino, &reply).ok());
@@ -168,13 +169,16 @@ impl Sizes {
                 let seen = 0..=cached.unwrap_or(u64::MAX).max(*span.end());
                 self.with(ino, |file| file.bounds.confirm(&seen, replies));
                 self.refresher.hold_writes(ino);
+                holds_writes = true;
                 let inode = inode.clone();
                 asking = asking.take().or_else(|| self.inodes.on_thread(move || inode.refresh().is_ok()).ok());
             }
             None
         };
         let fits = poll(FRESH, look) == Some(true);
-        self.refresher.release_writes(ino);
+        if holds_writes {
+            self.refresher.release_writes(ino);
+        }
         fits
     }
 }
