@@ -66,6 +66,22 @@ impl Drop for Stops<'_> {
     }
 }
 
+/// Does some work while each load repeats in a thread of its own.
+pub fn beside(loads: &[&(dyn Fn() + Sync)], work: impl FnOnce()) {
+    let over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _over = Stops(&over);
+        for load in loads {
+            scope.spawn(|| {
+                while !over.load(Ordering::SeqCst) {
+                    load();
+                }
+            });
+        }
+        work();
+    });
+}
+
 /// Returns this many bytes. No two pieces of them are alike, and they differ for each `of`.
 pub fn contents(of: u8, len: usize) -> Vec<u8> {
     (0..len as u64 / 8).flat_map(|number| (number | u64::from(of) << 56).to_le_bytes()).collect()

@@ -1,12 +1,12 @@
 //! Programs read a cached file while its size changes all the time. The file never has a zero byte.
 
 use super::caches::two;
-use baton_tests::harness::load::Stops;
+use baton_tests::harness::load::beside;
 use baton_tests::harness::{Cluster, Mount, number_from_env, sized};
 use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::FileExt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 const LINE: &[u8] = b"a line\n";
@@ -18,7 +18,7 @@ fn appender(mount: &Mount) -> File {
 /// Runs each change again and again, while three programs read the end of the file, and one asks for its size. The file
 /// is at least as long as `written` says.
 fn read_beside(mount: &Mount, written: &AtomicU64, changes: &[&(dyn Fn() + Sync)]) {
-    let (log, over) = (File::open(mount.path("log")).unwrap(), AtomicBool::new(false));
+    let log = File::open(mount.path("log")).unwrap();
     let read = || {
         let (least, mut bytes) = (written.load(Ordering::SeqCst), [0; 4096]);
         let from = least.saturating_sub(100);
@@ -28,15 +28,7 @@ fn read_beside(mount: &Mount, written: &AtomicU64, changes: &[&(dyn Fn() + Sync)
     };
     let stat = || _ = log.metadata().unwrap();
     let rounds = number_from_env("BATON_SIZE_CHANGES", sized(200, 500));
-    thread::scope(|scope| {
-        for look in [&read as &(dyn Fn() + Sync), &read, &read, &stat] {
-            scope.spawn(|| {
-                while !over.load(Ordering::SeqCst) {
-                    look();
-                }
-            });
-        }
-        let _over = Stops(&over);
+    beside(&[&read, &read, &read, &stat], || {
         thread::scope(|scope| {
             for change in changes {
                 scope.spawn(|| (0..rounds).for_each(|_| change()));
