@@ -1,9 +1,10 @@
 //! The log's format in raft-engine: the values in a batch, and the engine's configuration.
 
 use super::contents::{LogWrite, Span};
+use super::zeroing::Zeroing;
 use crate::storage::{Mark, StorageError};
 use raft::eraftpb::Entry;
-use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
+use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -22,6 +23,8 @@ const NUMBER: &[u8] = b"number";
 pub(super) const FILE_BYTES: u64 = 32 * 1024 * 1024;
 /// The size of the log above which old files are removed or recycled.
 const PURGE_BYTES: u64 = 2 * FILE_BYTES;
+
+pub(super) type Engine = raft_engine::Engine<Zeroing>;
 
 pub(super) struct Entries;
 

@@ -25,16 +25,17 @@ mod contents;
 mod engine;
 mod recover;
 mod witness;
+mod zeroing;
 
 use super::{Mark, StorageError, sync_and_uncache, sync_folder};
 use crate::unpoisoned::unpoisoned;
 use contents::Span;
 pub use contents::{LogWrite, Recovered};
 use engine::{
-    FILE_BYTES, REGION, config, encode, engine_error, has_a_damaged_header, last_write, open_error, put_base,
+    Engine, FILE_BYTES, REGION, config, encode, engine_error, has_a_damaged_header, last_write, open_error, put_base,
     put_number, put_synced,
 };
-use raft_engine::{Command, Engine, LogBatch};
+use raft_engine::{Command, LogBatch};
 use recover::{CONTRADICTION, recover_apart};
 use rustix::io::Errno;
 use std::fs::File;
@@ -43,6 +44,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use witness::Witness;
+use zeroing::Zeroing;
 
 /// The Raft log. One thread appends to it while another compacts it.
 pub struct RaftLog {
@@ -66,7 +68,7 @@ impl RaftLog {
         }
         let config = config(dir, file_bytes)?;
         // The engine panics on damage for which it has no check.
-        let engine = catch_unwind(AssertUnwindSafe(|| Engine::open(config)))
+        let engine = catch_unwind(AssertUnwindSafe(|| Engine::open_with_file_system(config, Zeroing.into())))
             .map_err(|_| StorageError::damaged(WHAT, dir, CONTRADICTION))?
             .map_err(|error| open_error(WHAT, dir, error))?;
         sync_spare(dir).map_err(StorageError::io("sync the Raft log in", dir))?;

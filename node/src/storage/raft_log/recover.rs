@@ -2,11 +2,12 @@
 
 use super::contents::Recovered;
 use super::engine::{
-    BASE, CONF_STATE, Entries, HARD_STATE, REGION, SYNCED, engine_error, get_word, last_write, put_base, put_synced,
+    BASE, CONF_STATE, Engine, Entries, HARD_STATE, REGION, SYNCED, engine_error, get_word, last_write, put_base,
+    put_synced,
 };
 use crate::storage::{Mark, StorageError};
 use raft::eraftpb::Entry;
-use raft_engine::{Command, Engine, LogBatch};
+use raft_engine::{Command, LogBatch};
 use std::path::Path;
 
 /// The approximate size of the pieces in which entries are read back.

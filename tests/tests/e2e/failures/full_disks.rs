@@ -222,7 +222,11 @@ fn disks_filled_to_the_brim_stop_no_program_while_a_majority_has_room_and_readin
 
 /// Returns a write of one entry with 1 MiB of data.
 fn write(index: u64) -> LogWrite {
-    let data = random(index, 1 << 20).into();
+    write_of(index, 1 << 20)
+}
+
+fn write_of(index: u64, len: usize) -> LogWrite {
+    let data = random(index, len).into();
     LogWrite { entries: vec![Entry { index, term: 1, data, ..Entry::default() }], ..LogWrite::default() }
 }
 
@@ -265,6 +269,19 @@ fn an_entry_whose_sync_has_failed_is_not_in_the_log_after_a_restart() {
     drop(log);
     let (_log, found) = RaftLog::open(disk.path()).unwrap();
     assert_eq!((found.last_index(), found.has_lost_writes), (1, false));
+}
+
+/// Short entries put zeros ahead of themselves. The sync may fail for these alone, and leave its entry whole.
+#[test]
+fn short_entries_before_a_failed_sync_are_in_the_log_after_a_restart() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let (log, _) = RaftLog::open(disk.path()).unwrap();
+    let append = |index| log.append(&write_of(index, 8_000), true);
+    (1..=20).try_for_each(append).unwrap();
+    let failed = disk.while_full(|| (21..1_000).find(|index| append(*index).is_err())).unwrap();
+    drop(log);
+    let (_log, found) = RaftLog::open(disk.path()).unwrap();
+    assert!((failed - 1..=failed).contains(&found.last_index()) && !found.has_lost_writes);
 }
 
 #[test]
