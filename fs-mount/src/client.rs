@@ -183,6 +183,7 @@ impl Client {
             attr: moment(valid.attr),
             subdirectories: valid.subdirectories,
             pages: valid.pages,
+            has_moved: valid.has_moved,
         }
     }
 

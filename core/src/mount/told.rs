@@ -14,6 +14,8 @@ pub struct Valid {
     pub subdirectories: bool,
     /// For an object that is being opened: whether the kernel may keep what it reads.
     pub pages: Pages,
+    /// For a lookup: whether the kernel may still have the directory in another place, because it is in use.
+    pub has_moved: bool,
 }
 
 /// Whether the kernel may keep bytes of a file.

@@ -11,9 +11,10 @@ use super::lock_kind::lock_kind;
 use super::sizes::{Use, Written};
 use super::{Adapter, Caller, Kept, OnDone, features, listing};
 use baton_core::limits::COPY_MAX;
+use baton_core::meta::Answer;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
-use baton_core::mount::{Call, Handle};
+use baton_core::mount::{Call, Done, Handle};
 use baton_core::types::Errno;
 use bytes::Bytes;
 use fuser::{
@@ -41,18 +42,26 @@ impl<C: Caller> Filesystem for Adapter<C> {
     /// open a file by its handle or to revalidate a cached name. If a revalidation were refused, the kernel would
     /// detach everything that is mounted on that name. A mount without root's rights has to ask as the program.
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        match lookup_name(name) {
-            Err(errno) => reply.refuse(errno),
-            Ok(name) => {
-                let root = self.root;
-                let who = if self.caller.squashes_root() { who(request) } else { who(request).as_kernel() };
-                let done = move |result, kept| match root.instead_of(&result) {
-                    Some(other) => answer::found(reply, other, Kept::default()),
-                    None => answer::found(reply, result, kept),
-                };
-                self.call(who, ask(root.lookup(parent, name)), Box::new(done));
+        let lookup = match lookup_name(name) {
+            Ok(name) => self.root.lookup(parent, name),
+            Err(errno) => return reply.refuse(errno),
+        };
+        let is_squashed = self.caller.squashes_root();
+        let who = if is_squashed { who(request) } else { who(request).as_kernel() };
+        let (root, moves, call) = (self.root, self.moves.clone(), ask(lookup.clone()));
+        let done = move |result, kept: Kept| {
+            if kept.has_moved
+                && !is_squashed
+                && let Ok(Done::Answer(Answer::Attr(directory))) = &result
+            {
+                moves.note(who, lookup, directory.ino);
             }
-        }
+            match root.instead_of(&result) {
+                Some(other) => answer::found(reply, other, Kept::default()),
+                None => answer::found(reply, result, kept),
+            }
+        };
+        self.call(who, call, Box::new(done));
     }
 
     /// Goes on polling, because this request comes right after each removal. fuser calls this for each object of a batch.

@@ -5,6 +5,7 @@ use super::calls::who;
 use super::group_commit::GroupCommit;
 use super::inode::Inodes;
 use super::listing::Capacity;
+use super::moves::Moves;
 use super::polling::Polling;
 use super::refresh::Refresher;
 use super::room::Room;
@@ -28,6 +29,7 @@ pub struct Adapter<C: Caller> {
     pub(super) inodes: Arc<Inodes>,
     pub(super) sizes: Arc<Sizes>,
     refresher: Arc<Refresher>,
+    pub(super) moves: Arc<Moves>,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
     pub(super) capacity: Capacity,
@@ -41,6 +43,7 @@ impl<C: Caller> Adapter<C> {
         let inodes = Arc::new(Inodes::new(root));
         let refresher = Arc::new(Refresher::new(caller.clone(), inodes.clone()));
         let sizes = Arc::new(Sizes::new(refresher.clone(), inodes.clone()));
+        let moves = Arc::new(Moves::new(refresher.clone(), inodes.clone()));
         Adapter {
             caller,
             root,
@@ -51,6 +54,7 @@ impl<C: Caller> Adapter<C> {
             inodes,
             sizes,
             refresher,
+            moves,
             room,
             polling,
             capacity,
@@ -83,7 +87,7 @@ impl<C: Caller> Adapter<C> {
             done(result, kept);
             drop(under_way);
         };
-        self.refresher.call(who, call, Box::new(done));
+        self.moves.call(who, call, Box::new(done));
         if watched.strong_count() == 0 {
             self.polling.await_request();
         }

@@ -128,6 +128,12 @@ impl Inode {
         self.stat(AtFlags::STATX_FORCE_SYNC)
     }
 
+    /// Makes the kernel look up a name in this directory, and returns the inode number.
+    pub(super) fn look_up(&self, name: &[u8]) -> rustix::io::Result<u64> {
+        let how = AtFlags::SYMLINK_NOFOLLOW | AtFlags::STATX_DONT_SYNC;
+        Ok(statx(&self.descriptor, name, how, StatxFlags::INO)?.stx_ino)
+    }
+
     fn stat(&self, how: AtFlags) -> io::Result<Attributes> {
         let its = statx(&self.descriptor, "", AtFlags::EMPTY_PATH | how, StatxFlags::BASIC_STATS)?;
         Ok(Attributes { rights: (permissions(its.stx_mode.into()), its.stx_uid, its.stx_gid), size: its.stx_size })

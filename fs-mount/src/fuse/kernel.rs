@@ -35,6 +35,7 @@ pub struct Kept {
     pub attr: Option<Duration>,
     pub subdirectories: bool,
     pub pages: Pages,
+    pub has_moved: bool,
 }
 
 /// The mount that sends notices to its kernel.

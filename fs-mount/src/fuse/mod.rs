@@ -19,7 +19,7 @@
 //!   forget the attributes. The kernel reports that ([`Kernel`]), and the attributes then stay until their time runs
 //!   out.
 //! * A reply waits while the kernel would misuse it because of an old size of its file ([`sizes`]), or would go by
-//!   attributes whose update it has dropped ([`refresh`]).
+//!   attributes whose update it has dropped ([`refresh`]). A query waits while the kernel [`moves`] a directory.
 //! * The kernel checks permissions (`default_permissions`) by the attributes in its cache. The operation checks
 //!   permissions again, for the user whom the call names.
 //! * Inode numbers are never used twice, so the generation is always 0 and `forget` has nothing to do.
@@ -42,6 +42,7 @@ mod listing;
 mod lock_kind;
 mod mounted;
 mod mountinfo;
+mod moves;
 mod options;
 mod polling;
 mod procfs;

@@ -6,6 +6,7 @@ use super::{Context, Kernel, QUIET_US};
 use crate::meta::{Answer, Query};
 use crate::mount::call::{Call, CallId, Done, End, Running};
 use crate::mount::copies::Copies;
+use crate::mount::io::Output;
 use crate::mount::told::{Pages, Valid};
 use crate::types::{Attr, Errno, Ino, Kind, Object};
 
@@ -49,13 +50,20 @@ impl Kernel {
 
     /// Notes what the kernel learns from the outcome of a call. Returns for how long the kernel may keep it.
     pub(crate) fn learn(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
+        let mut new_parent = None;
         if let Ok(End::Done(done)) = outcome {
+            new_parent = self.locations.new_parent(running, done);
             self.locations.learn(&running.call, done);
             if let Some(new) = done.attr().filter(|found| is_new_shared_directory(found, mount)) {
                 self.disputes.extend_to(new.ino);
             }
         }
         let valid = self.validity(running, outcome, mount);
+        if let Some(dir) = new_parent {
+            // The thread has to ask again, before it takes that directory's lock a second time.
+            mount.out.push(Output::ForgetAtOnce(dir));
+            return Valid { has_moved: true, ..Valid::default() };
+        }
         if let (Ok(End::Done(Done::Answer(answer))), 1..) = (outcome, valid.attr) {
             self.show_directories(answer, running);
         }

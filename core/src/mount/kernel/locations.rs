@@ -20,6 +20,9 @@
 //! An answer that waited in vain is given as it is. The program may get ESTALE then, but first the kernel tries once
 //! more. That second look waits too if the kernel still has the old place.
 //!
+//! A directory that is in use stays under its old parent, even without a name. So each answer says whether its
+//! directory has moved, and the mount's shell then helps the kernel between the two tries.
+//!
 //! If a lookup fails because nobody can be asked, and not because the name is gone, a directory in its known place is
 //! shown as it was known last, to be asked for again at once. Otherwise the kernel would take the directory for gone,
 //! and with it whatever is mounted below.
@@ -57,6 +60,8 @@ pub(super) struct Locations {
     at: BTreeMap<Location, Ino>,
     /// The attributes of these directories that the kernel was told last.
     shown: BTreeMap<Ino, Attr>,
+    /// The directories whose names stand for something else now, each with the parent that it had.
+    displaced: BTreeMap<Ino, Ino>,
     /// Locations that the kernel is to forget.
     leaving: BTreeMap<Location, Leaving>,
 }
@@ -84,7 +89,7 @@ impl Locations {
         if self.at.get(&location) == Some(&ino) {
             return;
         }
-        self.remove(&location);
+        self.displace(&location);
         if self.of.len() >= LOCATIONS_MAX {
             // Everything is dropped, because new directories matter more. Old places are learned again with the next
             // look.
@@ -102,6 +107,7 @@ impl Locations {
 
     /// Notes that the kernel has the directory here and nowhere else.
     fn put(&mut self, ino: Ino, location: Location) {
+        self.displaced.remove(&ino);
         if self.of.get(&ino).is_some_and(|locations| locations[..] == [location.clone()]) {
             return;
         }
@@ -109,6 +115,16 @@ impl Locations {
             self.at.remove(&old);
         }
         self.add(ino, location);
+    }
+
+    /// Notes that a name stands for something else now. Its directory may turn up elsewhere.
+    fn displace(&mut self, location: &Location) {
+        let Some(ino) = self.at.get(location) else { return };
+        if self.displaced.len() >= LOCATIONS_MAX {
+            self.displaced.clear();
+        }
+        self.displaced.entry(*ino).or_insert(location.0);
+        self.remove(location);
     }
 
     fn remove(&mut self, location: &Location) {
@@ -131,7 +147,7 @@ impl Locations {
     fn rename(&mut self, from: Location, to: Location, how: RenameHow) {
         let (moved, there) = (self.at.get(&from).copied(), self.at.get(&to).copied());
         self.remove(&from);
-        self.remove(&to);
+        self.displace(&to);
         if let Some(ino) = moved {
             self.put(ino, to);
         }
@@ -143,6 +159,13 @@ impl Locations {
     /// Whether the kernel may have a directory under this name.
     pub(super) fn has(&self, dir: Ino, name: &Name) -> bool {
         self.at.contains_key(&(dir, name.clone()))
+    }
+
+    /// Returns the directory of a lookup, if the kernel had the lookup's result under another parent.
+    pub(super) fn new_parent(&self, running: &Running, done: &Done) -> Option<Ino> {
+        let Call::Ask(Query::Lookup(Lookup { dir, name: LookupName::Name(_) })) = running.call else { return None };
+        let was_displaced = self.displaced.get(&done.attr()?.ino).is_some_and(|parent| *parent != dir);
+        (running.placed || was_displaced).then_some(dir)
     }
 
     /// Notes what the kernel learns from the good end of a call.
@@ -157,7 +180,7 @@ impl Locations {
                     self.put(attr.ino, (*dir, name.clone()));
                     self.show(attr);
                 }
-                _ => self.remove(&(*dir, name.clone())),
+                _ => self.displace(&(*dir, name.clone())),
             },
             (Call::Ask(Query::GetAttr(_)) | Call::Do(Op::SetAttr(_)), Done::Answer(Answer::Attr(attr))) => {
                 self.show(attr);

@@ -152,3 +152,20 @@ fn a_rename_by_this_mount_needs_no_notice_to_the_kernel() {
     let call = s.finds(Y);
     assert_eq!((s.forgets(), s.answered()), (vec![], vec![call]));
 }
+
+#[test]
+fn only_the_first_answer_says_that_a_directory_has_moved() {
+    for has_successor in [false, true] {
+        let mut s = Script::with_x_a();
+        if has_successor {
+            s.call(Call::Do(Mkdir { dir: X, name: name("a"), mode: 0o755 }.into()));
+            s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Attr(Attr { ino: Ino(8), ..directory() })))]));
+        }
+        for has_moved in [true, false] {
+            s.finds(Y);
+            s.has_nothing_there();
+            assert_eq!(s.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(Y))), has_moved);
+            assert_eq!(s.valid().unwrap().has_moved, has_moved);
+        }
+    }
+}

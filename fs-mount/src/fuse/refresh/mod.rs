@@ -136,7 +136,10 @@ impl Refresher {
                     return done(outcome, Kept { entry: None, ..kept });
                 }
                 self.refresh(ino, offered);
-                self.caller.call(who, call, self.clone().note_answer(done));
+                let done = move |outcome, again: Kept| {
+                    done(outcome, Kept { has_moved: kept.has_moved || again.has_moved, ..again })
+                };
+                self.caller.call(who, call, self.clone().note_answer(Box::new(done)));
             });
         })
     }

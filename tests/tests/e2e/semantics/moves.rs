@@ -2,7 +2,8 @@
 
 use super::caches::{get_to_know, two};
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, number_from_env, sh, sized};
+use baton_tests::harness::{Cluster, is_root, number_from_env, sh, sized};
+use rustix::fs::renameat;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -86,6 +87,30 @@ fn a_directory_that_another_mount_moved_is_found_and_moved_on() {
         makers.into_iter().map(|maker| maker.join().unwrap()).sum::<u64>()
     });
     assert!(made > 10, "{made}: it was not busy");
+}
+
+#[test]
+fn a_directory_in_use_is_moved_on_after_another_mount_has_moved_it() {
+    if !is_root() {
+        return eprintln!("SKIPPED: only root's mount can open the new parent by its handle");
+    }
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    let [x, y, z] = ["x", "y", "z"].map(|dir| File::open(a.folder(dir)).unwrap());
+    for (name, has_successor, target) in [("onward", false, &z), ("back", false, &x), ("rotated", true, &z)] {
+        let old = format!("x/{name}");
+        let _in_use = File::create(a.folder(&old).join("log")).unwrap();
+        fs::rename(b.path(&old), b.path("y/moved")).unwrap();
+        if has_successor {
+            fs::create_dir(a.path(&old)).unwrap();
+        }
+        renameat(&y, "moved", target, name).expect(name);
+    }
+    // The directory takes a name that this kernel knows, and the program names whole paths.
+    let _in_use = ["x/next", "y/current"].map(|dir| File::create(a.folder(dir).join("log")).unwrap());
+    sh(b.dir(), "rm y/current/log; mv -T x/next y/current");
+    fs::rename(a.path("y/current"), a.path("z/last")).unwrap();
+    assert_eq!(sh(b.dir(), "echo */*/log").trim(), "x/back/log z/last/log z/onward/log z/rotated/log");
 }
 
 /// A program asks for the path of its working directory or of its open files, and some programs die if the kernel says that these
