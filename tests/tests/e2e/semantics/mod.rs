@@ -6,6 +6,7 @@ mod busy;
 mod caches;
 mod cat_echo;
 mod costs;
+mod differential;
 mod editing;
 mod histories;
 mod holders;
