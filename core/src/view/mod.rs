@@ -16,6 +16,7 @@ mod answers;
 mod base;
 mod layers;
 mod locks;
+mod memo;
 mod scan;
 mod shared;
 #[cfg(test)]
@@ -25,6 +26,7 @@ pub(crate) use answers::{Asking, disks_together};
 pub use base::{Base, Freeze};
 pub use layers::Changes;
 pub use locks::{BrokenRow, Clients, LockList, LockRow};
+pub(crate) use memo::Memo;
 pub use shared::Reader;
 pub(crate) use shared::Shared;
 
@@ -184,6 +186,11 @@ impl View {
         [std::mem::take(&mut self.kept), self.stored()]
     }
 
+    /// Returns the last change of a key, unless the state store has it already.
+    fn changed(&self, key: &Key) -> Option<&Option<Value>> {
+        self.layers().find_map(|layer| layer.get(key))
+    }
+
     /// Returns the layers above the state store, the uppermost first.
     fn layers(&self) -> impl Iterator<Item = &Layer> {
         std::iter::once(&self.fresh).chain(self.kept.last_first()).chain(self.storing.last_first())
@@ -192,7 +199,7 @@ impl View {
 
 impl Store for View {
     fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
-        match self.layers().find_map(|layer| layer.get(key)) {
+        match self.changed(key) {
             Some(changed) => Ok(changed.clone()),
             None => self.base.get(key),
         }

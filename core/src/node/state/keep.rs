@@ -8,6 +8,7 @@ use crate::node::load::Load;
 use crate::protocol::{HIDES_REAPED, LONG_EXTENTS, RESETS_CTIME};
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, SessionId, SliceId, Stamp};
+use crate::view::Memo;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl State {
@@ -20,7 +21,8 @@ impl State {
         load: &mut Load,
     ) -> Reply {
         let view = self.shared.read();
-        let mut txn = Txn::new(&*view, stamp);
+        let state = Memo::new(&view);
+        let mut txn = Txn::new(&state, stamp);
         (txn.session, txn.extents_at_once) = (session, self.extents_at_once);
         (txn.delegations, txn.delegates_locks) = (Some(&view.delegations), self.delegates_locks());
         txn.hides_reaped = self.in_force >= Some(HIDES_REAPED);
@@ -38,12 +40,12 @@ impl State {
         let mut changes = txn.into_changes();
         if outcome.is_ok()
             && self.knows_guests()
-            && let Err(fault) = index_older_names(&*view, op, &mut changes)
+            && let Err(fault) = index_older_names(&state, op, &mut changes)
         {
             outcome = Err(fault.into());
         }
         let events = match (&outcome, session) {
-            (Ok(_), Some(_)) => self.watching.finder.find(&*view, op, &changes),
+            (Ok(_), Some(_)) => self.watching.finder.find(&state, op, &changes),
             _ => Ok(Vec::new()),
         };
         drop(view);
