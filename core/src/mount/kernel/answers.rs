@@ -58,12 +58,16 @@ impl Kernel {
                 self.disputes.extend_to(new.ino);
             }
         }
-        let valid = self.validity(running, outcome, mount);
+        let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running, mount));
         if let Some(dir) = new_parent {
             // The thread has to ask again, before it takes that directory's lock a second time.
             mount.out.push(Output::ForgetAtOnce(dir));
             return Valid { has_moved: true, ..Valid::default() };
         }
+        if has_other_owner && running.call.finds_names() {
+            return Valid::default();
+        }
+        let valid = self.validity(running, outcome, mount);
         if let (Ok(End::Done(Done::Answer(answer))), 1..) = (outcome, valid.attr) {
             self.show_directories(answer, running);
         }
@@ -84,10 +88,9 @@ impl Kernel {
 
     /// Returns for how long the kernel may keep an outcome, and notes that time with the copies.
     fn validity(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
-        let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running, mount));
         let is_under_copies = running.under_copies && mount.copies.lease.is_valid(mount.now);
         let readers_have_to_ask = self.outdated.are_there(mount.now) && !matches!(running.call, Call::Open { .. });
-        if !is_under_copies || readers_have_to_ask || has_other_owner && running.call.finds_names() {
+        if !is_under_copies || readers_have_to_ask {
             return Valid::default();
         }
         let found = outcome.as_ref().ok().and_then(End::shows);
