@@ -9,6 +9,7 @@ use baton_core::types::{Attr, Ino};
 use fuser::INodeNo;
 use nix::libc;
 use rustix::fs::{AtFlags, Mode, OFlags, StatxFlags, open, statx};
+use rustix::thread::{CapabilitySet, capabilities};
 use std::collections::BTreeSet;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::path::PathBuf;
@@ -22,6 +23,7 @@ pub(super) const STAT_THREAD: &str = "baton-stat";
 /// The ways to this mount's objects.
 pub(super) struct Inodes {
     root: Root,
+    can_open: bool,
     /// The mount point, and the device as `major:minor`.
     place: OnceLock<(PathBuf, String)>,
     /// The threads in which the mount asks itself.
@@ -52,7 +54,8 @@ impl From<&Attr> for Attributes {
 
 impl Inodes {
     pub(super) fn new(root: Root) -> Inodes {
-        Inodes { root, place: OnceLock::new(), threads: Mutex::default(), in_use: Arc::default() }
+        let can_open = capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::DAC_READ_SEARCH));
+        Inodes { root, can_open, place: OnceLock::new(), threads: Mutex::default(), in_use: Arc::default() }
     }
 
     pub(super) fn set_place(&self, mount_point: PathBuf, device: String) {
@@ -69,6 +72,11 @@ impl Inodes {
                 open(format!("/proc/{thread}/fd/{number}"), OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
             self.stands_for(&own, file).then(|| self.inode(own))
         })
+    }
+
+    /// Whether this process may [open](Self::open) objects by their handles.
+    pub(super) fn can_open(&self) -> bool {
+        self.can_open
     }
 
     /// Opens any object by its handle. This needs `CAP_DAC_READ_SEARCH`, and asks the mount about its top folder.

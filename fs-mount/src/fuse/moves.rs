@@ -55,7 +55,7 @@ impl Moves {
     /// Notes that a lookup is about to show a directory in a new place.
     pub(super) fn note(&self, who: Who, lookup: Lookup, directory: Ino) {
         let Lookup { dir: parent, name: LookupName::Name(name) } = lookup else { return };
-        if who.thread().is_some() && !self.inodes.is_own(who.pid) {
+        if self.inodes.can_open() && who.thread().is_some() && !self.inodes.is_own(who.pid) {
             self.found().insert(who.pid, Move { directory, parent, name, found_at: Instant::now() });
         }
     }

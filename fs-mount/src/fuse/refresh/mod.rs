@@ -31,7 +31,6 @@ use baton_core::meta::ops::{Lookup, LookupName, WriteAt};
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::mount::{Call, Done};
 use baton_core::types::{Errno, Ino, Kind};
-use rustix::thread::{CapabilitySet, capabilities};
 use shown::Shown;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -47,8 +46,6 @@ const STATS_MAX: usize = 32;
 pub(super) struct Refresher {
     caller: Arc<dyn Caller>,
     inodes: Arc<Inodes>,
-    /// Whether this process may open objects by their handles. Otherwise no reply waits.
-    is_able: bool,
     /// Allocated only if it is used.
     shown: LazyLock<Mutex<Shown>>,
     /// The objects that are being refreshed, each with the writes that wait for that.
@@ -59,13 +56,12 @@ type Write = (Who, Call, OnDone);
 
 impl Refresher {
     pub(super) fn new(caller: Arc<dyn Caller>, inodes: Arc<Inodes>) -> Refresher {
-        let is_able = capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::DAC_READ_SEARCH));
-        if !is_able && is_root() {
+        if !inodes.can_open() && is_root() {
             tracing::info!(
                 "without CAP_DAC_READ_SEARCH, the kernel may go by the old mode, owner or size of a busy file"
             );
         }
-        Refresher { caller, inodes, is_able, shown: LazyLock::default(), held_writes: Mutex::default() }
+        Refresher { caller, inodes, shown: LazyLock::default(), held_writes: Mutex::default() }
     }
 
     /// Passes a call on, and notes the attributes in its reply.
@@ -76,7 +72,7 @@ impl Refresher {
                 Some(held) => return held.push((who, call, done)),
                 None => done,
             },
-            _ if !self.is_able => done,
+            _ if !self.inodes.can_open() => done,
             // A refresh has named an object that is no longer in the kernel's tree. Putting it there could need a lock
             // that the waiting program holds.
             Call::Ask(Query::Lookup(Lookup { name: LookupName::Dot | LookupName::DotDot, .. }))
@@ -95,7 +91,7 @@ impl Refresher {
     }
 
     fn pass_on(&self, who: Who, call: Call, done: OnDone) {
-        if let Some((ino, at, len)) = written_by(&call).filter(|_| self.is_able) {
+        if let Some((ino, at, len)) = written_by(&call).filter(|_| self.inodes.can_open()) {
             self.shown().write(ino, at, len, clock::now());
         }
         self.caller.call(who, call, done);
@@ -104,7 +100,7 @@ impl Refresher {
     /// Returns the function for the end of a call. If the call opens a file for reading, the function calls `done` when
     /// the kernel has the file's size.
     pub(super) fn check_size(self: Arc<Self>, call: &Call, done: OnDone) -> OnDone {
-        if !self.is_able || !matches!(call, Call::Open { read: true, .. } | Call::Open { exec: true, .. }) {
+        if !self.inodes.can_open() || !matches!(call, Call::Open { read: true, .. } | Call::Open { exec: true, .. }) {
             return done;
         }
         Box::new(move |outcome, kept| {

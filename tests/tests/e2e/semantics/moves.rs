@@ -1,24 +1,23 @@
 //! Programs find and keep their directories and files when another mount moves them.
 
 use super::caches::{get_to_know, two};
-use baton_tests::harness::load::Stops;
+use baton_tests::harness::load::beside;
 use baton_tests::harness::{Cluster, is_root, number_from_env, sh, sized};
 use rustix::fs::renameat;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Renames a directory into the place of one that another mount moved out of the same parent. The program has the old
-/// parent locked, so the kernel may not forget the old place in time. Then the program gets ESTALE, and the next try
-/// succeeds (docs/semantics).
+/// parent locked, so the kernel may not forget the old place in time. Unless root's mount helps, the program then gets
+/// ESTALE, and the next try succeeds (docs/semantics).
 fn moves_on(from: &Path, to: &Path) {
     let stale = |error: &std::io::Error| error.kind() == ErrorKind::StaleNetworkFileHandle;
     let mut outcome = fs::rename(from, to);
     for _ in 1..5 {
-        if outcome.as_ref().is_err_and(stale) {
+        if !is_root() && outcome.as_ref().is_err_and(stale) {
             outcome = fs::rename(from, to);
         }
     }
@@ -66,26 +65,14 @@ fn a_directory_that_another_mount_moved_is_found_and_moved_on() {
     fs::create_dir(here.join("x/other")).unwrap();
     moves_on(&there.join("x/other"), &there.join("y/from"));
     assert_eq!(fs::read_dir(here.join("y/from")).unwrap().count(), 0);
-    let over = AtomicBool::new(false);
-    let made = thread::scope(|scope| {
-        let makers = [0, 1].map(|who| {
-            let file = there.join(format!("x/file{who}"));
-            let over = &over;
-            scope.spawn(move || {
-                let mut made = 0;
-                while !over.load(Ordering::SeqCst) {
-                    fs::write(&file, "").unwrap();
-                    fs::remove_file(&file).unwrap();
-                    made += 1;
-                }
-                made
-            })
-        });
-        let stops = Stops(&over);
-        moves("busy");
-        drop(stops);
-        makers.into_iter().map(|maker| maker.join().unwrap()).sum::<u64>()
-    });
+    let made = AtomicU64::new(0);
+    let make = |file: &str| {
+        fs::write(there.join(file), "").unwrap();
+        fs::remove_file(there.join(file)).unwrap();
+        made.fetch_add(1, Ordering::SeqCst);
+    };
+    beside(&[&|| make("x/file0"), &|| make("x/file1")], || moves("busy"));
+    let made = made.into_inner();
     assert!(made > 10, "{made}: it was not busy");
 }
 
