@@ -131,6 +131,9 @@ impl MountMachine {
             self.delegations.page_came(reply, now);
             return self.wake();
         }
+        if let Reply::Done(Answer::Layout(layout)) = &reply {
+            self.read_ahead.saw(layout, &self.copies);
+        }
         if let (READ_AHEAD, Query::ReadLayout(guess)) = (call, query) {
             return self.layout_came(guess, reply);
         }

@@ -1,11 +1,12 @@
 //! # Bytes that a program is about to read
 //!
-//! A read takes two round trips: one for the layout, and one for the slices. The mount starts them early in four cases:
+//! A read takes two round trips: one for the layout, and one for the slices. The mount starts them early in five cases:
 //!
 //! * **A program opens a short file.** Its bytes are asked for with the open.
 //! * **It opens short files that were made together** (`grep -r`, `cp -r`, a build). The known files with the next
 //!   inode numbers are asked for too.
 //! * **It reads a file in order.** The mount stays as far ahead as the program has come, up to [`AHEAD_MAX`].
+//! * **It reads longer files that were made together**, each to its end: see [`whole_files`].
 //! * **It jumps around in a file that does not change** (a table of a database). If the file is small enough to keep, the
 //!   mount fetches the whole windows around some of the reads.
 //!
@@ -13,6 +14,8 @@
 //! shell fetches their slices. These questions bring no copies, so a wrong guess causes no recall.
 //!
 //! Invariant: at most [`UNDER_WAY_MAX`] guesses are unanswered, with at most [`SHORT_BYTES_MAX`] of short files.
+
+mod whole_files;
 
 use super::copies::Copies;
 use super::journal::Journal;
@@ -24,10 +27,14 @@ use crate::meta::{Inode, Layout};
 use crate::types::{Ino, Kind, Version};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use whole_files::WholeFiles;
 
 const UNDER_WAY_MAX: usize = 64;
-/// Short files travel on the stream of all other answers, which they must not hold up.
-const SHORT_BYTES_MAX: u64 = 128 << 10;
+/// Short files travel on the stream of all other answers, which they must not hold up. So the mount asks for as many
+/// bytes at once as have come within this time, between two bounds.
+const HOLD_UP_US: u64 = 100_000;
+const SHORT_BYTES_MIN: u64 = 128 << 10;
+const SHORT_BYTES_MAX: u64 = 512 << 10;
 /// Short files are asked for in groups of this many inode numbers.
 const GROUP: u64 = 16;
 /// The number of other files nearby that must have been opened, and the time for that.
@@ -35,6 +42,8 @@ const NEIGHBOURS: usize = 2;
 const PATTERN_US: u64 = 1_000_000;
 /// The most bytes ahead of one reader: the flow-control window of a connection.
 const AHEAD_MAX: u64 = 8 * WINDOW;
+/// The distance in inode numbers up to which a longer file counts as a neighbour.
+const REACH: u64 = 256;
 /// The bytes for which a reader gets no guesses, after a layout has brought much data itself.
 const PAUSE: u64 = 16 * WINDOW;
 /// The jumps in a file after which a window is fetched: the first one, each further one, and one after a layout has
@@ -52,7 +61,10 @@ pub(super) struct ReadAhead {
     pub(super) layouts: Layouts,
     /// The short files that were opened last, and when.
     opened: VecDeque<(Ino, u64)>,
+    /// The bytes that the last guessed layouts have brought themselves, and when.
+    arrived: VecDeque<(u64, u64)>,
     readers: VecDeque<Reader>,
+    whole_files: WholeFiles,
     jumps: VecDeque<Jumps>,
     /// The unanswered guesses, each with the size of its file if that is short.
     under_way: BTreeMap<Window, u64>,
@@ -101,6 +113,21 @@ fn is_short(inode: &Inode) -> bool {
     inode.kind == Kind::File && (1..=INLINE_WRITE_MAX as u64).contains(&inode.size)
 }
 
+/// Returns the bytes of whole files that are fetched on each side of a reader: a quarter of the shell's room for them.
+fn lead(copies: &Copies) -> u64 {
+    AHEAD_MAX.min(copies.caching.bytes as u64 / 32)
+}
+
+/// Whether a file is longer than a short one, and can be fetched as a whole.
+fn is_medium(inode: &Inode, copies: &Copies) -> bool {
+    inode.kind == Kind::File && (INLINE_WRITE_MAX as u64 + 1..=lead(copies)).contains(&inode.size)
+}
+
+/// Whether a program that reads one file may read the other too, so that no node has to refuse a guess.
+fn have_same_rights(one: &Inode, other: &Inode) -> bool {
+    (one.uid, one.gid, one.mode) == (other.uid, other.gid, other.mode)
+}
+
 impl ReadAhead {
     /// Notes that a file was opened for reading, and returns the guesses.
     pub(super) fn opened(&mut self, ino: Ino, known: Files<'_>, now: u64) -> Vec<ReadLayout> {
@@ -111,41 +138,78 @@ impl ReadAhead {
         if near >= NEIGHBOURS {
             let group = ino.0 - ino.0 % GROUP;
             let around = known.inodes(Ino(group.saturating_sub(GROUP))..Ino(group + 2 * GROUP));
-            // The program may read files with the same rights, so no node has to refuse a guess.
-            let rights = |inode: &Inode| (inode.uid, inode.gid, inode.mode);
             // In a small cache, the files of the three groups must not push each other out.
             let longest = room(known.copies) as u64 / (8 * GROUP);
             files.extend(
-                around.filter(|(_, inode)| is_short(inode) && inode.size <= longest && rights(inode) == rights(opened)),
+                around.filter(|(_, inode)| is_short(inode) && inode.size <= longest && have_same_rights(inode, opened)),
             );
         }
         self.opened.push_front((ino, now));
         self.opened.truncate(RECENT_MAX);
         files.retain(|(file, inode)| self.layouts.get((*file, 0), inode).is_none());
         files.sort_by_key(|(file, _)| file.0.abs_diff(ino.0));
-        files.into_iter().filter_map(|(file, inode)| self.guess((file, 0), inode.size)).collect()
+        let mut room = self.room_for_short(now);
+        let guess = |(file, inode): (Ino, &Inode)| {
+            let left = room.checked_sub(inode.size)?;
+            self.guess((file, 0), inode.size).inspect(|_| room = left)
+        };
+        files.into_iter().filter_map(guess).collect()
+    }
+
+    /// Returns the bytes of short files that may be asked for now.
+    fn room_for_short(&self, now: u64) -> u64 {
+        let lately: u64 = self.arrived.iter().filter(|(_, at)| now < at + HOLD_UP_US).map(|(size, _)| size).sum();
+        lately.clamp(SHORT_BYTES_MIN, SHORT_BYTES_MAX).saturating_sub(self.under_way.values().sum())
     }
 
     /// Notes a read, and returns the guesses.
-    pub(super) fn read(&mut self, read: &ReadLayout, known: Files<'_>) -> Vec<ReadLayout> {
+    pub(super) fn read(&mut self, read: &ReadLayout, known: Files<'_>, now: u64) -> Vec<ReadLayout> {
         let &ReadLayout { ino, offset, len } = read;
-        let size = known.inode(ino).map_or(FILE_SIZE_MAX, |inode| inode.size);
-        let end = offset.saturating_add(len.into());
-        if end >= size || known.journal.has_changes_of(ino) {
+        let inode = known.inode(ino);
+        let (size, end) = (inode.map_or(FILE_SIZE_MAX, |inode| inode.size), offset.saturating_add(len.into()));
+        if offset >= size || known.journal.has_changes_of(ino) {
             return Vec::new();
+        }
+        let medium = inode.filter(|inode| is_medium(inode, known.copies));
+        let is_fetched = medium.is_some_and(|inode| {
+            self.whole_files.read((ino, size), lead(known.copies), now)
+                && self.layouts.get(window_of(read), inode).is_some()
+        });
+        if end >= size {
+            let finished = medium.filter(|_| self.take_runs(ino) + (size - offset) > size / 2);
+            return finished.map(|inode| self.finished(ino, inode, known)).unwrap_or_default();
         }
         // One read of the kernel may overtake another.
         let goes_on = |reader: &Reader| reader.ino == ino && reader.reached.abs_diff(offset) <= 2 * u64::from(len);
         let reader = self.readers.iter().position(goes_on).and_then(|at| self.readers.remove(at));
         let around = if reader.is_none() { self.jumped(window_of(read), known) } else { None };
         let Reader { began, reached, asked, .. } =
-            reader.unwrap_or(Reader { ino, began: offset, reached: end, asked: 0 });
+            reader.unwrap_or(Reader { ino, began: offset, reached: end, asked: if is_fetched { size } else { 0 } });
         let reached = reached.max(end);
         let from = asked.max(reached).next_multiple_of(WINDOW);
         let to = size.min(reached + offset.saturating_sub(began).min(AHEAD_MAX));
         self.readers.push_front(Reader { ino, began, reached, asked: asked.max(to) });
         self.readers.truncate(RECENT_MAX);
         (from..to).step_by(WINDOW as usize).filter_map(|offset| self.guess((ino, offset), 0)).chain(around).collect()
+    }
+
+    /// Ends the runs of reads in a file, and returns their bytes.
+    fn take_runs(&mut self, ino: Ino) -> u64 {
+        let runs = self.readers.iter().filter(|reader| reader.ino == ino);
+        let bytes = runs.map(|reader| reader.reached.saturating_sub(reader.began)).sum();
+        self.readers.retain(|reader| reader.ino != ino);
+        bytes
+    }
+
+    /// Notes that a program has read most of a file, and has come to its end. Returns the guesses.
+    fn finished(&mut self, ino: Ino, inode: &Inode, known: Files<'_>) -> Vec<ReadLayout> {
+        let around = known.inodes(Ino(ino.0.saturating_sub(REACH))..Ino(ino.0 + REACH));
+        let alike =
+            around.filter(|(other, its)| *other != ino && is_medium(its, known.copies) && have_same_rights(its, inode));
+        let others = alike.map(|(other, its)| (other, its.size)).collect();
+        let room = UNDER_WAY_MAX - self.under_way.len();
+        let windows = self.whole_files.finished((ino, inode.size), others, lead(known.copies), room);
+        windows.into_iter().filter_map(|window| self.guess(window, 0)).collect()
     }
 
     /// Notes a read that continues no other one, and returns the guess.
@@ -162,9 +226,7 @@ impl ReadAhead {
     }
 
     fn guess(&mut self, window @ (ino, offset): Window, short: u64) -> Option<ReadLayout> {
-        let has_room =
-            || self.under_way.len() < UNDER_WAY_MAX && self.under_way.values().sum::<u64>() + short <= SHORT_BYTES_MAX;
-        if self.under_way.contains_key(&window) || !has_room() {
+        if self.under_way.contains_key(&window) || self.under_way.len() >= UNDER_WAY_MAX {
             return None;
         }
         self.under_way.insert(window, short);
@@ -176,11 +238,20 @@ impl ReadAhead {
         self.under_way.contains_key(&window_of(read))
     }
 
+    /// Notes any layout from the node.
+    pub(super) fn saw(&mut self, layout: &Layout, copies: &Copies) {
+        if layout.size > INLINE_WRITE_MAX as u64 {
+            self.whole_files.came_inline(inline_bytes(layout), lead(copies));
+        }
+    }
+
     /// Takes the answer to a guess. A failed one has no layout.
-    pub(super) fn answered(&mut self, guess: &ReadLayout, layout: Option<Layout>, copies: &Copies) {
+    pub(super) fn answered(&mut self, guess: &ReadLayout, layout: Option<Layout>, copies: &Copies, now: u64) {
         self.under_way.remove(&window_of(guess));
         let Some(layout) = layout else { return };
-        if inline_bytes(&layout) > SHORT_BYTES_MAX {
+        self.arrived.push_front((inline_bytes(&layout), now));
+        self.arrived.truncate(UNDER_WAY_MAX);
+        if inline_bytes(&layout) > SHORT_BYTES_MIN {
             let readers = self.readers.iter_mut().filter(|reader| reader.ino == guess.ino);
             readers.for_each(|reader| reader.began = reader.reached + PAUSE);
             self.jumps.iter_mut().filter(|jumps| jumps.ino == guess.ino).for_each(|jumps| jumps.left = JUMPS_PAUSE);

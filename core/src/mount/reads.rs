@@ -21,7 +21,9 @@ impl MountMachine {
         let guesses = match *call {
             _ if !self.copies.caching.guesses => return,
             Call::Open { ino, read: true, .. } => self.read_ahead.opened(ino, files, self.now),
-            Call::Read { ino, offset, len, .. } => self.read_ahead.read(&ReadLayout { ino, offset, len }, files),
+            Call::Read { ino, offset, len, .. } => {
+                self.read_ahead.read(&ReadLayout { ino, offset, len }, files, self.now)
+            }
             _ => return,
         };
         for guess in guesses {
@@ -35,7 +37,7 @@ impl MountMachine {
             let keep = layout.size <= self.copies.caching.bytes as u64 / 4;
             self.out.extend(parts(&layout.pieces).into_iter().map(|part| Output::Prefetch { part, keep }));
         }
-        self.read_ahead.answered(guess, layout, &self.copies);
+        self.read_ahead.answered(guess, layout, &self.copies, self.now);
         self.wake();
     }
 

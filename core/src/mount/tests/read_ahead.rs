@@ -6,12 +6,15 @@ use crate::meta::{Recording, Step, Txn};
 use crate::types::Object;
 
 const MIB: u32 = 1 << 20;
+const PHOTO: u32 = 90_000;
 
 /// A mount whose node answers from a real tree, and gives out all copies.
 struct Reader {
     script: Script,
     world: World,
     round_trips: usize,
+    /// The time that each answer takes.
+    answer_us: u64,
     /// The files whose layouts were asked for.
     asked: Vec<Ino>,
     prefetched: Vec<SlicePart>,
@@ -23,11 +26,23 @@ fn bytes(offset: u32, len: u32) -> Bytes {
     (offset..offset + len).map(|at| (at % 251) as u8).collect()
 }
 
+fn renew(script: &mut Script) {
+    script.says(ToMount::Lease { sent: script.now, lasts: 600_000, date: TODAY, delegates: false });
+}
+
 impl Reader {
     fn new() -> Reader {
         let mut script = Script::connected();
-        script.says(ToMount::Lease { sent: script.now, lasts: 600_000, date: TODAY, delegates: false });
-        Reader { script, world: World::new(), round_trips: 0, asked: Vec::new(), prefetched: Vec::new(), fault: None }
+        renew(&mut script);
+        Reader {
+            script,
+            world: World::new(),
+            round_trips: 0,
+            answer_us: 0,
+            asked: Vec::new(),
+            prefetched: Vec::new(),
+            fault: None,
+        }
     }
 
     /// Makes a file that contains its name, and that the mount has seen.
@@ -49,6 +64,26 @@ impl Reader {
             self.world.run(&Cred::ROOT, Write { ino, at: WriteAt::End, data, kill_suid: false }).unwrap();
         }
         self.stat(ino)
+    }
+
+    /// Makes so many files of one slice.
+    fn photos(&mut self, count: usize) -> Vec<Ino> {
+        self.world.fill(Ino::ROOT, count);
+        let mut txn = Txn::new(&self.world.store, Stamp::default());
+        let photos = Vec::from_iter((2..).map(Ino).take(count));
+        for &ino in &photos {
+            let data = WriteData::Slice(slice(ino.0, PHOTO));
+            Write { ino, at: WriteAt::End, data, kill_suid: false }.run(&mut txn, &Cred::ROOT).unwrap();
+        }
+        let changes = txn.into_changes();
+        self.world.store.apply(changes);
+        photos.into_iter().map(|ino| self.stat(ino)).collect()
+    }
+
+    fn read_photo(&mut self, ino: Ino) {
+        for at in (0..PHOTO).step_by(30_000) {
+            assert!(self.read(ino, at, 30_000) == bytes((ino.0 as u32 - 1) * MIB + at, 30_000));
+        }
     }
 
     fn stat(&mut self, ino: Ino) -> Ino {
@@ -96,6 +131,10 @@ impl Reader {
             let reply = Reply::Done(query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap());
             let facts = if keep { recording.facts(&query) } else { Vec::new() };
             self.asked.extend(query.subject().filter(|_| matches!(query, Query::ReadLayout(_))));
+            if self.answer_us > 0 {
+                self.script.now += self.answer_us;
+                renew(&mut self.script);
+            }
             self.script.says(ToMount::Answer { id, reply, facts });
         }
     }
@@ -206,4 +245,78 @@ fn a_long_file_of_small_writes_does_not_crowd_the_stream() {
     }
     reader.stat(file);
     assert_eq!(reader.asked.len(), 5 + 1);
+}
+
+#[test]
+fn photos_are_fetched_ahead_in_both_directions_and_each_once() {
+    for is_reversed in [false, true] {
+        let mut reader = Reader::new();
+        reader.script.mount.set_caching(Caching { bytes: 32 << 20, guesses: true });
+        let mut photos = reader.photos(150);
+        if is_reversed {
+            photos.reverse();
+        }
+        photos[..100].iter().for_each(|photo| reader.read_photo(*photo));
+        reader.round_trip();
+        reader.read(photos[99], PHOTO, 1);
+        let lead = MIB.div_ceil(PHOTO) as usize;
+        assert_eq!(Vec::from_iter(reader.prefetched.iter().map(|part| Ino(part.id.number))), photos[2..100 + lead]);
+        assert!(reader.round_trips <= 20, "{}", reader.round_trips);
+    }
+}
+
+#[test]
+fn readers_of_headers_and_trailers_and_of_scattered_or_few_photos_start_no_guesses() {
+    let mut reader = Reader::new();
+    let photos = reader.photos(100);
+    for photo in &photos {
+        [0, PHOTO - 4_096].into_iter().for_each(|at| drop(reader.read(*photo, at, 4_096)));
+    }
+    assert_eq!(reader.asked.len(), 200);
+
+    for (step, pause) in [(5, 0), (1, 1_000_000)] {
+        let mut reader = Reader::new();
+        for photo in reader.photos(10 * step).into_iter().step_by(step) {
+            for _ in 0..4 {
+                reader.script.wait(pause / 4);
+                renew(&mut reader.script);
+            }
+            reader.read_photo(photo);
+        }
+        assert!(reader.script.mount.stats().copies >= 10);
+        assert_eq!(reader.prefetched, []);
+    }
+}
+
+#[test]
+fn files_of_small_writes_are_not_fetched_as_neighbours() {
+    let mut reader = Reader::new();
+    let files = Vec::from_iter((0..6).map(|number| {
+        let file = reader.world.file(&number.to_string());
+        [0, 50_000].into_iter().for_each(|at| reader.world.write(file, at, &[7; 50_000]));
+        reader.stat(file)
+    }));
+    for (read, file) in files.into_iter().enumerate() {
+        assert_eq!(reader.read(file, 0, MIB).len(), 100_000);
+        assert_eq!(reader.asked.len(), read + 1);
+    }
+}
+
+#[test]
+fn a_fast_link_gets_more_short_files_at_once_than_a_slow_one() {
+    for (answer_us, most) in [(1_000, 8), (100_000, 2)] {
+        let mut reader = Reader::new();
+        let files = Vec::from_iter((0..30).map(|number| {
+            let file = reader.world.file(&number.to_string());
+            reader.world.write(file, 0, &[7; 60_000]);
+            reader.stat(file)
+        }));
+        reader.answer_us = answer_us;
+        let at_once = files.into_iter().map(|file| {
+            reader.open(file);
+            reader.read(file, 0, MIB);
+            std::mem::take(&mut reader.asked).len()
+        });
+        assert_eq!(at_once.max(), Some(most));
+    }
 }
