@@ -5,7 +5,7 @@
 //! [`Object`] whose copy protects it.
 
 use super::ops::{Lookup, LookupName};
-use super::{Entry, Fault, Inode, Key, Query, Store, Value, object_of};
+use super::{Entry, Fault, Inode, Key, Query, Store, Value, object_of, xattr};
 use crate::types::{Ino, Kind, Object, Version};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,10 @@ impl Record {
             Record::Value(key, _) | Record::Range { from: key, .. } => Some(key),
             Record::File(..) => None,
         }
+    }
+
+    fn is_for_root(&self) -> bool {
+        matches!(self, Record::Value(_, Some(Value::XattrNames(names))) if xattr::has_trusted(names))
     }
 }
 
@@ -90,8 +94,7 @@ impl Fact {
 
 impl Query {
     /// Returns the object that this query is about, if copies can protect the answer. Copies cannot protect the bytes
-    /// of files (slices move without notice), or facts that are true only for a moment. A list of extended attributes
-    /// gets no copy, but the inode shows whether it is empty.
+    /// of files (slices move without notice), or facts that are true only for a moment.
     pub fn about(&self) -> Option<Object> {
         match self {
             Query::Lookup(Lookup { dir, name: LookupName::Name(name) }) => Some(Object::Entry(*dir, name.clone())),
@@ -147,7 +150,7 @@ impl<'s, S: Store + ?Sized> Recording<'s, S> {
 
     /// Returns the records that copies can protect. A kernel checks permissions with the owner and mode that it
     /// received with a name. So a lookup or a listing also returns the rights of the objects found. A read of file
-    /// bytes returns the inode alone. So does a list of attributes, whose record has names that only root may see.
+    /// bytes returns the inode alone. So does a list of attributes, if its record has names that only root may see.
     pub fn facts(self, query: &Query) -> Vec<Fact> {
         let read = self.read.into_inner();
         let mut facts: Vec<Fact> = Vec::with_capacity(read.len());
@@ -160,7 +163,7 @@ impl<'s, S: Store + ?Sized> Recording<'s, S> {
             }
             let Some(key) = record.key() else { continue };
             let Some(object) = query.object_of(key) else { continue };
-            if matches!(query, Query::ReadLayout(_) | Query::ListXattr(_)) && !matches!(key, Key::Inode(_)) {
+            if matches!(query, Query::ReadLayout(_)) && !matches!(key, Key::Inode(_)) || record.is_for_root() {
                 continue;
             }
             let names = matches!(query, Query::Lookup(_) | Query::ReadDir(_)) && matches!(key, Key::Inode(_));

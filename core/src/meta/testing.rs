@@ -139,7 +139,7 @@ impl World {
         self.change(|txn| write.run(txn, &Cred::ROOT));
     }
 
-    pub(super) fn set_xattr(&mut self, ino: Ino, name: &str) {
+    pub(crate) fn set_xattr(&mut self, ino: Ino, name: &str) {
         let (name, value) = (XattrName::new(name.as_bytes()).unwrap(), Bytes::from_static(b"value"));
         self.run(&Cred::ROOT, SetXattr { ino, name, value, how: XattrHow::Either }).unwrap();
     }

@@ -64,7 +64,12 @@ pub(super) fn visible(names: Bytes, cred: &Cred) -> Bytes {
     if cred.is_root() {
         return names;
     }
-    each(&names).filter(|name| !name.starts_with(b"trusted.")).flatten().copied().collect()
+    each(&names).filter(|name| !has_trusted(name)).flatten().copied().collect()
+}
+
+/// Whether a list has a name that only root may see.
+pub(super) fn has_trusted(names: &[u8]) -> bool {
+    each(names).any(|name| name.starts_with(b"trusted."))
 }
 
 /// Splits a list into its names, each with its zero byte.

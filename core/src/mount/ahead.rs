@@ -14,24 +14,29 @@
 //! The inputs are the questions that copies could not answer, and the node's answers. The outputs are ordinary
 //! listings, which bring ordinary copies. So a wrong guess costs time, and never gives a wrong answer. A guess
 //! takes no delegation from another mount. Some guesses take the place of a program's question: see [`awaited`].
+//! [`missing`] names and [`xattrs`] have patterns and bounds of their own.
 //!
 //! Invariants:
-//! * at most [`UNDER_WAY_MAX`] guesses are unanswered;
-//! * one question of a program causes at most [`DIRECTORIES_AHEAD`] guesses.
+//! * at most [`UNDER_WAY_MAX`] listings are unanswered;
+//! * one question of a program causes at most [`DIRECTORIES_AHEAD`] listings.
 
 mod awaited;
+mod missing;
+mod xattrs;
 
 use super::copies::Copies;
 use super::records::Records;
 use super::session::Question;
 use super::under_way::NOBODY;
 use crate::limits::LISTING_MAX;
-use crate::meta::ops::ReadDir;
+use crate::meta::ops::{Lookup, LookupName, ReadDir};
 use crate::meta::{Answer, DirEntry, Fact, Query, Record, Value};
 use crate::session::Reply;
-use crate::types::{Cookie, Ino, Kind, Name, Object};
+use crate::types::{Cookie, Errno, Ino, Kind, Name, Object};
 use awaited::{Awaited, page_around};
+use missing::Missing;
 use std::collections::VecDeque;
+use xattrs::Xattrs;
 
 const UNDER_WAY_MAX: usize = 32;
 /// The most and the fewest directories that are listed ahead of a walk, depending on the room in the cache.
@@ -56,6 +61,8 @@ const PATTERN_US: u64 = 1_000_000;
 #[derive(Default)]
 pub(super) struct Ahead {
     pub(super) awaited: Awaited,
+    pub(super) missing: Missing,
+    pub(super) xattrs: Xattrs,
     /// The directories that listings have shown. The most likely one to be listed next is the last.
     shown: Vec<Shown>,
     /// The time of the last listing.
@@ -209,6 +216,13 @@ impl Ahead {
         let is_for_lookups = run.as_ref().is_some_and(|run| run.is_for_lookups);
         let enters = !is_for_lookups && matches!(query, Query::ReadDir(ReadDir { after: Cookie(0), .. }));
         match (query, reply, name) {
+            (Query::Lookup(Lookup { dir, name: LookupName::Name(name) }), ..) if call == NOBODY => {
+                self.missing.fetched(&(*dir, name.clone()));
+            }
+            (Query::Lookup(lookup), Reply::Failed(Errno::ENOENT), _) if !facts.is_empty() => {
+                self.looked_in_vain(lookup.dir, copies);
+            }
+            (_, Reply::Done(Answer::Xattr(bytes) | Answer::XattrNames(bytes)), _) => self.xattrs.answered(bytes),
             (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, copies, now),
             (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, end }), Some(_)) => {
                 // A walk looks up evicted directories. Their page also has those that the walk has passed.
@@ -280,6 +294,13 @@ impl Ahead {
         }
     }
 
+    fn looked_in_vain(&mut self, dir: Ino, copies: &Copies) {
+        let inode = copies.cache.inode(dir).filter(|_| !copies.is_crowded());
+        if let Some(listing) = inode.and_then(|inode| self.missing.denied_by_node(dir, inode)) {
+            self.due = Some(Run { listing, more: 0, is_upwards: false, is_for_lookups: true });
+        }
+    }
+
     /// Returns the next question to ask ahead, if the cache has room for its answer.
     pub(super) fn next(&mut self, copies: &mut Copies, now: u64) -> Option<Query> {
         if self.under_way.len() >= UNDER_WAY_MAX {
@@ -316,6 +337,9 @@ impl Ahead {
         let is_new = !self.is_under_way(&listing);
         if is_new {
             self.begin_guess(&listing, copies, now);
+            if !own.holds(listing.ino) && self.awaited.is_walk() {
+                self.missed(&listing.clone().into(), copies, now);
+            }
         }
         Some((listing, is_new))
     }

@@ -41,10 +41,34 @@ impl MountMachine {
             // A rename hands a name's time on. If lookups renewed it, a chain of renames could put the return off for ever.
             let is_leaving = matches!(&query, Query::Lookup(lookup) if self.delegations.is_leaving(lookup.dir));
             return self.go_on(id, |running| running.answered(reply, !is_leaving, now));
+        } else if let Some(reply) = self.deny(&cred, &query) {
+            return self.go_on(id, |running| running.answered(reply, false, now));
         } else if self.waits_for_guess(&query) || self.list_instead(id, &query) {
             return self.park(id);
         }
         self.ask_after_journal(id, cred, query);
+    }
+
+    /// Answers the lookup of a name that its directory's listing lacks. The kernel may not keep this answer.
+    fn deny(&mut self, cred: &Cred, query: &Query) -> Option<Reply> {
+        let Query::Lookup(Lookup { dir, name: LookupName::Name(name) }) = query else { return None };
+        // The listing of a delegated directory does not follow its changes.
+        if self.delegations.records.holds(*dir) {
+            return None;
+        }
+        let reply = self.copies.deny(cred, *dir, name, self.now)?;
+        if self.copies.have_room_for_guess() {
+            let guess = self.ahead.missing.denied_by_listing((*dir, name.clone()), self.now);
+            self.guess(guess);
+        }
+        Some(reply)
+    }
+
+    /// Fetches the copy of a rename's target, if a listing has just denied that name. Returns whether the copy is on its way.
+    pub(super) fn fetch_denied(&mut self, place: &(Ino, Name)) -> bool {
+        let guess = self.ahead.missing.fetch(place);
+        self.guess(guess);
+        self.ahead.missing.is_under_way(place)
     }
 
     fn ask_after_journal(&mut self, id: CallId, cred: Cred, query: Query) {
@@ -80,7 +104,8 @@ impl MountMachine {
         running.guess = Some(guess.clone());
         if is_new {
             self.copies.count_asked();
-            self.ask_node(NOBODY, Cred::ROOT, guess.into(), true);
+            self.guess([guess.into()]);
+            self.ask_ahead();
         }
         true
     }
@@ -101,6 +126,10 @@ impl MountMachine {
         self.copies.count_asked();
         self.ahead.missed(&query, &self.copies, self.now);
         let is_delegated = self.holds_subject_of(&query);
+        if !is_delegated {
+            let guesses = self.ahead.xattrs.missed(&query, &self.copies, self.now);
+            self.guess(guesses);
+        }
         self.ask_node(id, cred, if keep && !is_delegated { self.copies.whole_page(query) } else { query }, keep);
         self.ask_ahead();
     }
@@ -111,8 +140,12 @@ impl MountMachine {
 
     fn ask_ahead(&mut self) {
         while let Some(query) = self.ahead.next(&mut self.copies, self.now) {
-            self.ask_node(NOBODY, Cred::ROOT, query, true);
+            self.guess([query]);
         }
+    }
+
+    fn guess(&mut self, queries: impl IntoIterator<Item = Query>) {
+        queries.into_iter().for_each(|query| self.ask_node(NOBODY, Cred::ROOT, query, true));
     }
 
     pub(super) fn ask_node(&mut self, call: CallId, cred: Cred, query: Query, keep: bool) {

@@ -5,7 +5,7 @@
 //! * **The directory is delegated, and some of its files are not.** The mount knows the names, and lacks only inodes. A
 //!   question would wait for the directory's changes. Copies of the files need not, and any node can lend them.
 //! * **A program looks up neighbours in one small directory after the other** (`git status`, `rsync`). Counting names
-//!   in each would take most of the time.
+//!   in each would take most of the time. After a few directories, this counts as a walk.
 //!
 //! If copies are still missing then, the call asks its question after all.
 //!
@@ -24,6 +24,8 @@ const AROUND_A_NAME: u64 = 64;
 const SMALL: u64 = 256;
 /// The number of small directories that are listed after a program has looked up neighbours.
 const CREDIT: usize = 16;
+/// The number of them that make a walk.
+const WALK: usize = 4;
 /// The time for which calls in a directory ask their questions at once, after a listing was in vain.
 const PAUSE_US: u64 = 500_000;
 
@@ -39,6 +41,10 @@ impl Awaited {
     /// Notes that a program has looked up several names of one page, and until when that pattern counts.
     pub(super) fn saw_neighbours(&mut self, until: u64) {
         (self.credit, self.credit_until) = (CREDIT, until);
+    }
+
+    pub(super) fn is_walk(&self) -> bool {
+        CREDIT - self.credit >= WALK
     }
 
     pub(crate) fn was_in_vain(&mut self, dir: Ino, now: u64) {

@@ -1,11 +1,13 @@
 //! Answering a question over the records of copies, with the same code as a node.
 
 use super::cache::Cache;
-use crate::meta::ops::ReadDir;
-use crate::meta::{Answer, DirEntry, Entry, Fault, Key, Query, Step, Stop, Store, Txn, Value, object_of};
+use crate::meta::ops::{Lookup, LookupName, ReadDir};
+use crate::meta::{
+    Answer, DirEntry, Entry, Fault, Inode, Key, Memory, Query, Run, Step, Stop, Store, Txn, Value, object_of,
+};
 use crate::mount::records::Records;
 use crate::session::Reply;
-use crate::types::{Cred, Errno, Ino, Kind, Object, Stamp};
+use crate::types::{Cred, Errno, Ino, Kind, Name, Object, Stamp};
 
 /// A store that knows the delegated objects, and of others only what was read for the same question.
 struct Known<'c> {
@@ -88,9 +90,22 @@ fn run(cache: &Cache, own: &Records, cred: &Cred, query: &Query) -> Option<Reply
         {
             None
         }
-        Ok(answer) => Some(Reply::Done(answer)),
         // Only the leader knows which files without a name may still be opened.
         Err(Stop::Errno(Errno::ESTALE)) if query.subject().is_some_and(|ino| own.holds(ino)) => None,
+        outcome => reply_of(outcome),
+    }
+}
+
+/// Returns the failure of a lookup in a directory that lacks the name. The caller may lack the permission too.
+pub(super) fn look_up_in_vain(cred: &Cred, (dir, inode): (Ino, &Inode), name: &Name) -> Option<Reply> {
+    let state = Memory([(Key::Inode(dir), Value::Inode(inode.clone()))].into());
+    let lookup = Lookup { dir, name: LookupName::Name(name.clone()) };
+    reply_of(lookup.run(&mut Txn::new(&state, Stamp::default()), cred))
+}
+
+fn reply_of(outcome: Run<Answer>) -> Option<Reply> {
+    match outcome {
+        Ok(answer) => Some(Reply::Done(answer)),
         Err(Stop::Errno(errno)) => Some(Reply::Failed(errno)),
         Err(Stop::NeedGroups) => Some(Reply::NeedGroups),
         Err(Stop::Fault(_)) => None,

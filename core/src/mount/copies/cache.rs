@@ -117,6 +117,25 @@ impl Cache {
         dir.into_iter().flat_map(Held::pages).filter_map(move |page| page.rest(from))
     }
 
+    /// Whether the whole listing of a directory is here, and lacks this name.
+    pub(super) fn listing_lacks(&self, dir: Ino, name: &Name) -> bool {
+        let mut from = Cookie(u64::MAX);
+        while let Some(rest) =
+            self.listing_from(&Key::Listing(dir, Reverse(from))).max_by_key(|rest| (rest.is_last, rest.len()))
+        {
+            for (place, listed) in rest.names() {
+                if listed == name {
+                    return false;
+                }
+                from = Cookie(place.0 - 1);
+            }
+            if rest.is_last {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Returns the ordinary copies that the kernel knows nothing of.
     pub(super) fn idle_copies(&self, now: u64) -> impl Iterator<Item = (&Object, &Held)> {
         self.held.iter().filter(move |(_, held)| held.times.are_over(now))

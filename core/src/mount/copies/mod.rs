@@ -34,7 +34,7 @@ use crate::limits::{COPIES_OF_MOUNT_MAX, LISTING_MAX};
 use crate::meta::ops::ReadDir;
 use crate::meta::{Answer, Fact, Inode, Query, Record};
 use crate::session::{Reply, ToNode};
-use crate::types::{Cred, Ino, Object};
+use crate::types::{Cred, Ino, Name, Object};
 use cache::Cache;
 use eviction::Eviction;
 use held::{KERNEL_ROUNDS_US, Times};
@@ -48,6 +48,8 @@ const GIVE_BACK_MAX: usize = 4_096;
 const SAVING_MAX: usize = COPIES_OF_MOUNT_MAX / 4 * 3;
 /// The memory that the copies of a listed file take, roughly.
 const FILE_BYTES: usize = 512;
+/// The longest listing that is searched for a name. That takes a fraction of a question's time.
+const SEARCHED_MAX: u64 = 4_096;
 
 #[derive(Default)]
 pub(super) struct Copies {
@@ -130,6 +132,14 @@ impl Copies {
         reply.inspect(|_| self.stats.answered_here += 1)
     }
 
+    /// Answers the lookup of a name that the copy of its directory's listing lacks.
+    pub(super) fn deny(&mut self, cred: &Cred, dir: Ino, name: &Name, now: u64) -> Option<Reply> {
+        if self.cache.inode(dir)?.size > SEARCHED_MAX || !self.cache.listing_lacks(dir, name) {
+            return None;
+        }
+        self.answer_by_inode(dir, now, |inode| answer::look_up_in_vain(cred, (dir, inode), name))
+    }
+
     /// Answers a question that rests on nothing but the copy of an inode.
     pub(super) fn answer_by_inode<T>(
         &mut self,
@@ -167,8 +177,11 @@ impl Copies {
 
     /// Whether the copies have the beginning of a listing. That does not count as a use.
     pub(super) fn have_beginning(&self, listing: &ReadDir) -> bool {
-        let first = ReadDir { max: 1, ..listing.clone() }.into();
-        answer::answer(&self.cache, &Records::default(), &Cred::ROOT, &first).is_some()
+        self.have_answer(&ReadDir { max: 1, ..listing.clone() }.into())
+    }
+
+    pub(super) fn have_answer(&self, guess: &Query) -> bool {
+        answer::answer(&self.cache, &Records::default(), &Cred::ROOT, guess).is_some()
     }
 
     /// Notes whether a listing brought copies of its page and its entries. One of a delegated directory never does.

@@ -1,10 +1,13 @@
 //! Programs that look at many files, and the round trips that they wait for.
 
+mod missing;
+mod xattrs;
+
 use super::copies::name;
 use super::*;
 use crate::meta::ops::{GetAttr, Lookup, LookupName, Mkdir, ReadDir};
 use crate::meta::testing::World;
-use crate::meta::{Key, Memory, Recording, Step, Txn, Value};
+use crate::meta::{Key, Memory, Recording, Step, Stop, Txn, Value};
 use crate::types::{Cookie, Object};
 use std::ops::Range;
 
@@ -80,17 +83,22 @@ impl Reader {
         self.listed - before
     }
 
-    /// Asks a question. If the program has to wait, the node answers everything that was sent so far.
     fn ask(&mut self, query: impl Into<Query>) -> Answer {
+        self.try_to_ask(query).unwrap()
+    }
+
+    /// Asks a question. If the program has to wait, the node answers everything that was sent so far.
+    fn try_to_ask(&mut self, query: impl Into<Query>) -> Result<Answer, Errno> {
         self.script.wait(500);
         self.script.says(ToMount::Lease { sent: self.script.now, lasts: 1_100_000, date: TODAY, delegates: false });
         self.script.call(Call::Ask(query.into()));
         loop {
             let response = self.script.out.extract_if(.., |output| matches!(output, Output::Respond { .. })).next();
             match response {
-                Some(Output::Respond { outcome: Ok(Done::Answer(answer)), valid, .. }) => {
+                Some(Output::Respond { outcome, valid, .. }) => {
                     self.kept = valid.entry.saturating_sub(self.script.now);
-                    return answer;
+                    return outcome
+                        .map(|done| if let Done::Answer(answer) = done { answer } else { panic!("{done:?}") });
                 }
                 Some(other) => panic!("{other:?}"),
                 None => self.round_trip(),
@@ -111,7 +119,10 @@ impl Reader {
                 _ => continue,
             };
             let recording = Recording::new(&self.store);
-            let reply = Reply::Done(query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap());
+            let reply = match query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT) {
+                Err(Stop::Errno(errno)) => Reply::Failed(errno),
+                outcome => Reply::Done(outcome.unwrap()),
+            };
             let mut facts = if keep { recording.facts(&query) } else { Vec::new() };
             facts.retain(|fact| !self.is_changing || fact.object != Object::Whole(Ino::ROOT));
             if let Reply::Done(Answer::Listing { entries, .. }) = &reply {
@@ -511,4 +522,23 @@ fn lookups_in_many_small_directories_wait_about_once_in_each() {
     assert!(after(6, false).round_trips < 70);
     assert!(after(6, true).round_trips <= 1 + 50 * (6 + 1), "a refused listing is not repeated");
     assert_eq!(after(3, false).listed, 50, "three names are no pattern");
+}
+
+#[test]
+fn lookups_in_one_directory_after_the_other_become_a_walk() {
+    for (dirs, listed) in [(3, 0..500), (200, 1_400..1_500)] {
+        let mut reader = Reader::new(&[200, 6]);
+        let mut numbers = Vec::from_iter(0..dirs);
+        numbers.sort_by_key(usize::to_string);
+        for number in numbers {
+            let dir = reader.look_up(number);
+            (0..6).for_each(|below| drop(reader.ask(Lookup { dir, name: LookupName::Name(name(&below.to_string())) })));
+        }
+        assert!(
+            reader.round_trips < 40 && listed.contains(&reader.listed),
+            "{}, {}",
+            reader.round_trips,
+            reader.listed
+        );
+    }
 }

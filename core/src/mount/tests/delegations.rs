@@ -2,9 +2,12 @@
 
 use super::copies::{fact, inode, name};
 use super::*;
-use crate::meta::ops::{Create, GetAttr, Link, Lookup, LookupName, Mkdir, Return, Rmdir, SetAttr, Unlink};
-use crate::meta::{Key, Terms, Value};
-use crate::types::Object;
+use crate::meta::ops::{
+    Create, GetAttr, Link, Lookup, LookupName, Mkdir, ReadDir, Rename, RenameHow, Return, Rmdir, SetAttr, Unlink,
+};
+use crate::meta::testing::World;
+use crate::meta::{Key, Recording, Step, Terms, Txn, Value};
+use crate::types::{Cookie, Object};
 
 const DIR: Ino = Ino(100);
 const ORPHAN: Ino = Ino(101);
@@ -341,5 +344,34 @@ fn a_sweep_asks_for_a_directory_before_its_first_change_there() {
     };
     for op in [Unlink { dir, name: child.clone() }.into(), Rmdir { dir, name: child }.into()] {
         assert_eq!([1, 10].map(|removed_before| is_asked_for(removed_before, &op)), [false, true], "{op:?}");
+    }
+}
+
+#[test]
+fn a_rename_to_a_name_that_a_listing_has_denied_fetches_its_copy_or_returns_the_directory() {
+    let answer = |s: &mut Script, lends: bool| {
+        let (world, told) = (World::new(), s.told());
+        let [ToNode::Ask { id, query, .. } | ToNode::Guess { id, query }] = &told[..] else { panic!("{told:?}") };
+        let state = Recording::new(&world.store);
+        let outcome = query.run(&mut Txn::new(&state, TODAY), &Cred::ROOT);
+        let facts = if lends { state.facts(query) } else { Vec::new() };
+        s.says(ToMount::Answer { id: *id, reply: outcome.map_or(Reply::Failed(Errno::ENOENT), Reply::Done), facts });
+    };
+    for lends in [true, false] {
+        let (mut s, name) = (Script::knowing_the_directory(false), name("mail"));
+        s.call(Call::Do(Mkdir { dir: DIR, name: name.clone(), mode: 0o777 }.into()));
+        s.wait(10_000);
+        s.done(4);
+        s.out.clear();
+        s.call(Call::Ask(ReadDir { ino: Ino::ROOT, after: Cookie(0), max: 9, attrs: true }.into()));
+        answer(&mut s, true);
+        s.call(Call::Ask(Lookup { dir: Ino::ROOT, name: LookupName::Name(name.clone()) }.into()));
+        assert_eq!(s.told(), []);
+        let rename =
+            Rename { dir: DIR, name: name.clone(), new_dir: Ino::ROOT, new_name: name, how: RenameHow::Replace };
+        s.call(Call::Do(rename.into()));
+        answer(&mut s, lends);
+        let is_sent = s.mount.session.commands().ops().any(|op| matches!(op.plain(), Op::Rename(_)));
+        assert_eq!((is_sent, s.mount.delegations.is_leaving(DIR)), (lends, !lends));
     }
 }
