@@ -6,7 +6,7 @@ use baton_tests::harness::load::Stops;
 use baton_tests::harness::{
     Cluster, Delay, Mount, Narrow, Place, Up, eventually, eventually_ok, folder, number_from_env, sh, sized,
 };
-use rustix::fs::OFlags;
+use rustix::fs::{OFlags, XattrFlags, getxattr, listxattr, setxattr};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -246,14 +246,7 @@ fn a_walk_far_from_the_nodes_waits_for_few_of_its_directories() {
     let place = Place::new(&cluster, "tree");
     put_tree(&place, 20, 10);
     let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
-    eventually_ok(TRIES_FOR, || {
-        let mount = Mount::start_with(&far, &["-o", "stay", "--metrics", "127.0.0.1:0"]);
-        let began = Instant::now();
-        assert_eq!(sh(mount.dir(), "ls -lR tree | grep -c ^-"), "200\n");
-        let (took, asked) = (began.elapsed(), mount.metric("asked_total"));
-        println!("ls -lR took {took:?}, and waited for {asked} answers");
-        (1..15).contains(&asked).then_some(()).ok_or(format!("{asked} questions are too many"))
-    });
+    await_few_questions(&far, 15, |mount| assert_eq!(sh(mount.dir(), "ls -lR tree | grep -c ^-"), "200\n"));
 }
 
 #[test]
@@ -263,18 +256,93 @@ fn readers_far_from_the_nodes_ask_for_few_of_their_bytes_and_see_changes() {
     let made = "mkdir made; cd made; seq 100 | split -l 1; head -c 24M /dev/urandom > long; baton put . $T >&2";
     let sum = place.sh(&format!("{made}; cat * | cksum"));
     let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(25)).address();
-    let mount = eventually_ok(TRIES_FOR, || {
-        let mount = Mount::start_with(&far, &["-o", "stay", "--metrics", "127.0.0.1:0"]);
-        let began = Instant::now();
-        assert_eq!(sh(mount.dir(), "cat read/* | cksum"), sum);
-        let asked = mount.metric("asked_total");
-        println!("cat took {:?}, and asked {asked} questions", began.elapsed());
-        if asked < 40 { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
-    });
+    let mount = await_few_questions(&far, 40, |mount| assert_eq!(sh(mount.dir(), "cat read/* | cksum"), sum));
     let change = "for f in xab long; do printf y | dd of=$f conv=notrunc,fsync status=none; done; cat * | cksum";
     let changed = sh(&cluster.mount().path("read"), change);
     assert_ne!(changed, sum);
     assert_eq!(sh(mount.dir(), "cat read/* | cksum"), changed);
+}
+
+/// Has new mounts at a node run a program, until it waits for fewer than `most` answers. Returns that mount.
+fn await_few_questions(address: &str, most: u64, program: impl Fn(&Mount)) -> Mount {
+    eventually_ok(TRIES_FOR, || {
+        let mount = Mount::start_with(address, &["-o", "stay", "--metrics", "127.0.0.1:0"]);
+        program(&mount);
+        let asked = mount.metric("asked_total");
+        if (1..most).contains(&asked) { Ok(mount) } else { Err(format!("{asked} questions are too many")) }
+    })
+}
+
+#[test]
+fn photos_are_fetched_ahead_and_show_later_changes() {
+    let cluster = Cluster::start();
+    let place = Place::new(&cluster, "photos");
+    place.sh("head -c 20000K /dev/urandom | split -db 200K; baton put . $T");
+    let writer = cluster.mount();
+    let sum = |mount: &Mount, files| sh(&mount.path("photos"), &format!("cat {files} | cksum"));
+    let first = place.sh("cat x[0-6]* | cksum");
+    let reader = await_few_questions(cluster.address(cluster.leader()), 40, |reader| {
+        assert_eq!(sum(reader, "x[0-6]*"), first);
+    });
+    let change = "for f in x7*; do printf new | dd of=$f conv=notrunc status=none; done";
+    sh(&writer.path("photos"), change);
+    assert_eq!(sum(&reader, "x*"), place.sh(&format!("{change}; cat x* | cksum")));
+}
+
+#[test]
+fn a_search_path_asks_few_questions_and_finds_new_names() {
+    let cluster = Cluster::start();
+    put_tree(&Place::new(&cluster, "path"), 3, 20);
+    let search = "for f in $(seq 100); do for d in 1 2 3; do test ! -e $d/$f.h || echo $d/$f; done; done";
+    let readers = [cluster.leader(), cluster.follower()].map(|node| {
+        await_few_questions(cluster.address(node), 60, |reader| assert_eq!(sh(&reader.path("path"), search), ""))
+    });
+    // The kernel comes to keep a name that is missed again and again.
+    await_few_calls(&readers[0], "for i in $(seq 1000); do test ! -e path/1/1.h; done", "", 200);
+    sh(&readers[1].path("path"), "touch 1/1.h; mv 1/2 2/2.h; ln 1/3 3/3.h");
+    readers.iter().for_each(|reader| assert_eq!(sh(&reader.path("path"), search), "1/1\n2/2\n3/3\n"));
+}
+
+#[test]
+fn a_listing_from_before_a_delegation_denies_no_newer_name() {
+    let cluster = Cluster::start();
+    let (holder, other) = (mount(&cluster.addresses(), "fsync"), mount(&cluster.addresses(), "op"));
+    let mut dirs = 0..;
+    eventually_ok(TRIES_FOR, || {
+        let dir = dirs.next().unwrap().to_string();
+        sh(other.dir(), &format!("mkdir {dir}; touch shared"));
+        let here = holder.path(&dir);
+        sh(&here, "for f in a b c; do ls -l; : > $f; done; ln ../shared d");
+        let was_delegated = is_delegated(&cluster, &holder, &dir);
+        for recalls in ["chmod u+x shared", "ls -lR; chmod -R u+x ."] {
+            sh(other.dir(), recalls);
+            sh(&here, "cat a b c d; test ! -e e");
+        }
+        was_delegated.then_some(()).ok_or("the directory was not delegated")
+    });
+}
+
+#[test]
+fn extended_attributes_come_in_groups_and_show_later_changes() {
+    let cluster = Cluster::start();
+    put_tree(&Place::new(&cluster, "tagged"), 1, 100);
+    let writer = mount(&cluster.addresses(), "op");
+    let file = |mount: &Mount, number: u8| mount.path(&format!("tagged/1/{number}"));
+    let set = |number, name: &str, value| setxattr(file(&writer, number), name, &[value], XattrFlags::empty()).unwrap();
+    let check = |reader: &Mount, number, names: &[u8], value| {
+        let mut bytes = [0; 64];
+        let len = listxattr(file(reader, number), &mut bytes).unwrap();
+        assert_eq!(&bytes[..len], names);
+        assert_eq!((getxattr(file(reader, number), "user.a", &mut bytes), bytes[0]), (Ok(1), value));
+    };
+    (1..=100).for_each(|number| set(number, "user.a", number));
+    let readers = [cluster.leader(), cluster.follower()].map(|node| {
+        await_few_questions(cluster.address(node), 50, |reader| {
+            (1..=100).for_each(|number| check(reader, number, b"user.a\0", number));
+        })
+    });
+    ["user.a", "user.b"].into_iter().for_each(|name| set(50, name, 0));
+    readers.iter().for_each(|reader| check(reader, 50, b"user.a\0user.b\0", 0));
 }
 
 #[test]
