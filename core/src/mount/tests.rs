@@ -15,10 +15,20 @@ use super::*;
 use crate::limits::{SESSION_WINDOW, SESSION_WINDOW_BYTES};
 use crate::meta::locks::LockKind;
 use crate::meta::ops::{GetAttr, Open, ReadLayout, SliceRef, Unlink, Write, WriteAt, WriteData};
-use crate::meta::{Answer, Layout, Op, Piece, PieceSource, Query};
+use crate::meta::{Answer, Fact, Layout, Memory, Op, Piece, PieceSource, Query, Recording, Step, Stop, Txn};
 use crate::session::{Reply, ToNode};
 use crate::types::{Attr, Kind, Name, NodeId, SliceId, Stamp, Version};
 use bytes::Bytes;
+
+/// Returns the reply of a node with this state, and the copies if it `lends` them.
+fn answer_from(state: &Memory, query: &Query, lends: bool) -> (Reply, Vec<Fact>) {
+    let recording = Recording::new(state);
+    let reply = match query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT) {
+        Err(Stop::Errno(errno)) => Reply::Failed(errno),
+        outcome => Reply::Done(outcome.unwrap()),
+    };
+    (reply, if lends { recording.facts(query) } else { Vec::new() })
+}
 
 struct Script {
     mount: MountMachine,

@@ -7,7 +7,7 @@ use super::copies::name;
 use super::*;
 use crate::meta::ops::{GetAttr, Lookup, LookupName, Mkdir, ReadDir};
 use crate::meta::testing::World;
-use crate::meta::{Key, Memory, Recording, Step, Stop, Txn, Value};
+use crate::meta::{Key, Value};
 use crate::types::{Cookie, Object};
 use std::ops::Range;
 
@@ -118,12 +118,7 @@ impl Reader {
                 ToNode::Guess { id, query } => (id, query, true),
                 _ => continue,
             };
-            let recording = Recording::new(&self.store);
-            let reply = match query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT) {
-                Err(Stop::Errno(errno)) => Reply::Failed(errno),
-                outcome => Reply::Done(outcome.unwrap()),
-            };
-            let mut facts = if keep { recording.facts(&query) } else { Vec::new() };
+            let (reply, mut facts) = answer_from(&self.store, &query, keep);
             facts.retain(|fact| !self.is_changing || fact.object != Object::Whole(Ino::ROOT));
             if let Reply::Done(Answer::Listing { entries, .. }) = &reply {
                 self.listed += entries.len();

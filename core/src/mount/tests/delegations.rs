@@ -6,7 +6,7 @@ use crate::meta::ops::{
     Create, GetAttr, Link, Lookup, LookupName, Mkdir, ReadDir, Rename, RenameHow, Return, Rmdir, SetAttr, Unlink,
 };
 use crate::meta::testing::World;
-use crate::meta::{Key, Recording, Step, Terms, Txn, Value};
+use crate::meta::{Key, Terms, Value};
 use crate::types::{Cookie, Object};
 
 const DIR: Ino = Ino(100);
@@ -352,10 +352,8 @@ fn a_rename_to_a_name_that_a_listing_has_denied_fetches_its_copy_or_returns_the_
     let answer = |s: &mut Script, lends: bool| {
         let (world, told) = (World::new(), s.told());
         let [ToNode::Ask { id, query, .. } | ToNode::Guess { id, query }] = &told[..] else { panic!("{told:?}") };
-        let state = Recording::new(&world.store);
-        let outcome = query.run(&mut Txn::new(&state, TODAY), &Cred::ROOT);
-        let facts = if lends { state.facts(query) } else { Vec::new() };
-        s.says(ToMount::Answer { id: *id, reply: outcome.map_or(Reply::Failed(Errno::ENOENT), Reply::Done), facts });
+        let (reply, facts) = answer_from(&world.store, query, lends);
+        s.says(ToMount::Answer { id: *id, reply, facts });
     };
     for lends in [true, false] {
         let (mut s, name) = (Script::knowing_the_directory(false), name("mail"));

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::meta::testing::{World, slice};
-use crate::meta::{Recording, Step, Txn};
 use crate::types::Object;
 
 const MIB: u32 = 1 << 20;
@@ -127,9 +126,7 @@ impl Reader {
         self.round_trips += 1;
         for message in self.script.told() {
             let ToNode::Ask { id, query, keep, .. } = message else { continue };
-            let recording = Recording::new(&self.world.store);
-            let reply = Reply::Done(query.run(&mut Txn::new(&recording, Stamp::default()), &Cred::ROOT).unwrap());
-            let facts = if keep { recording.facts(&query) } else { Vec::new() };
+            let (reply, facts) = answer_from(&self.world.store, &query, keep);
             self.asked.extend(query.subject().filter(|_| matches!(query, Query::ReadLayout(_))));
             if self.answer_us > 0 {
                 self.script.now += self.answer_us;
