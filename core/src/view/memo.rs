@@ -9,7 +9,7 @@ use std::cell::RefCell;
 const KEPT_MAX: usize = 6;
 
 pub(crate) struct Memo<'v> {
-    view: &'v View,
+    pub(crate) view: &'v View,
     stored: RefCell<Vec<(Key, Option<Value>)>>,
 }
 

@@ -9,7 +9,7 @@ use crate::protocol::{
     DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, REPLAYS_COPY_RANGE, REVOKES_SOME,
 };
 use crate::types::{Errno, Ino, SessionId};
-use crate::view::View;
+use crate::view::Memo;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -104,21 +104,22 @@ impl State {
 
     /// Returns an object whose delegation keeps a session's command from being applied: the object is delegated and
     /// the command does not expect that, or the other way round.
-    pub(super) fn in_the_way(&self, view: &View, session: SessionId, op: &Op) -> Result<Option<Ino>, Fault> {
+    pub(super) fn in_the_way(&self, state: &Memo<'_>, session: SessionId, op: &Op) -> Result<Option<Ino>, Fault> {
+        let delegations = &state.view.delegations;
         let held = match op {
             Op::Forward(forward) => &forward.held[..],
-            op if op.is_about_delegations() || view.delegations.0.is_empty() => return Ok(None),
+            op if op.is_about_delegations() || delegations.0.is_empty() => return Ok(None),
             _ => &[],
         };
         // The command was admitted without a recall of these objects, and others may have copies of a revoked one.
         if self.revokes_some()
-            && let Some(revoked) = held.iter().find(|ino| view.delegations.holder(**ino) != Some(session))
+            && let Some(revoked) = held.iter().find(|ino| delegations.holder(**ino) != Some(session))
         {
             return Ok(Some(*revoked));
         }
-        for ino in op.plain().uses(view)? {
-            let is_free = view.delegations.holder(ino).is_none_or(|holder| holder == session && held.contains(&ino));
-            if !is_free && view.get(&Key::Inode(ino))?.is_some() {
+        for ino in op.plain().uses(state)? {
+            let is_free = delegations.holder(ino).is_none_or(|holder| holder == session && held.contains(&ino));
+            if !is_free && state.get(&Key::Inode(ino))?.is_some() {
                 return Ok(Some(ino));
             }
         }

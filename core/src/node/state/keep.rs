@@ -29,7 +29,7 @@ impl State {
         txn.has_long_extents = self.in_force >= Some(LONG_EXTENTS);
         txn.replays_copy_range = self.replays_copy_range();
         txn.resets_ctime = self.in_force >= Some(RESETS_CTIME);
-        let mut outcome = match session.map_or(Ok(None), |session| self.in_the_way(&view, session, op)) {
+        let mut outcome = match session.map_or(Ok(None), |session| self.in_the_way(&state, session, op)) {
             Ok(Some(ino)) => return Reply::Done(Answer::Delegated(ino)),
             Ok(None) => op.run(&mut txn, cred),
             Err(fault) => Err(fault.into()),
