@@ -101,7 +101,7 @@ impl MountMachine {
         {
             let [(own, _), (dir, name)] = if held.contains(&one.0) { [one, other] } else { [other, one] };
             if !self.with_kernel(|kernel, mount| kernel.lets_move(op, &Object::Entry(dir, name.clone()), mount)) {
-                if !self.fetch_denied(&(dir, name.clone())) {
+                if !self.fetch_denied(id, &(dir, name.clone())) {
                     self.delegations.give_up(own, self.now);
                 }
                 return false;

@@ -64,10 +64,14 @@ impl MountMachine {
         Some(reply)
     }
 
-    /// Fetches the copy of a rename's target, if a listing has just denied that name. Returns whether the copy is on its way.
-    pub(super) fn fetch_denied(&mut self, place: &(Ino, Name)) -> bool {
-        let guess = self.ahead.missing.fetch(place);
-        self.guess(guess);
+    /// Fetches the copy of a rename's target once, if a listing denies that name. Returns whether the copy is on its way.
+    pub(super) fn fetch_denied(&mut self, id: CallId, place @ (dir, name): &(Ino, Name)) -> bool {
+        let is_first =
+            self.calls.get_mut(id).is_some_and(|running| !std::mem::replace(&mut running.sought_target, true));
+        if is_first && self.copies.listing_lacks(*dir, name) {
+            let guess = self.ahead.missing.fetch(place.clone());
+            self.guess(guess);
+        }
         self.ahead.missing.is_under_way(place)
     }
 

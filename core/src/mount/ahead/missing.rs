@@ -58,18 +58,16 @@ impl Missing {
             (self.denied, self.since) = (BTreeSet::new(), now);
         }
         self.misses.remove(&place.0);
-        let guess = if self.under_way.len() < UNDER_WAY_MAX { self.fetch(&place) } else { None };
-        self.denied.extend(guess.is_none().then_some(place));
-        guess
+        if self.under_way.len() < UNDER_WAY_MAX && self.denied.remove(&place) {
+            return self.fetch(place);
+        }
+        self.denied.insert(place);
+        None
     }
 
-    /// Returns the guess that brings the copy of a name, if a listing has denied that name since the last such guess.
-    pub(crate) fn fetch(&mut self, place: &Place) -> Option<Query> {
-        let is_due = !self.is_under_way(place) && self.denied.remove(place);
-        is_due.then(|| {
-            self.under_way.insert(place.clone());
-            Lookup { dir: place.0, name: LookupName::Name(place.1.clone()) }.into()
-        })
+    /// Returns the guess that brings the copy of a name, unless it is under way.
+    pub(crate) fn fetch(&mut self, (dir, name): Place) -> Option<Query> {
+        self.under_way.insert((dir, name.clone())).then(|| Lookup { dir, name: LookupName::Name(name) }.into())
     }
 
     pub(crate) fn is_under_way(&self, place: &Place) -> bool {

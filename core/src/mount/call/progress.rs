@@ -42,6 +42,8 @@ pub(crate) struct Running {
     pub(crate) overlay: Option<Overlay>,
     /// The listing that was asked for to bring the copies that the call lacks.
     pub(crate) guess: Option<ReadDir>,
+    /// Whether a rename has had its one chance to fetch the copy of its target.
+    pub(crate) sought_target: bool,
     /// The slice being stored.
     slice: Option<SliceId>,
     /// The slices of the last layout in which one was damaged.
@@ -74,6 +76,7 @@ impl Running {
             want: None,
             overlay: None,
             guess: None,
+            sought_target: false,
             slice: None,
             damaged: Vec::new(),
             lost_at: None,

@@ -132,9 +132,16 @@ impl Copies {
         reply.inspect(|_| self.stats.answered_here += 1)
     }
 
+    /// Whether the copy of a directory's listing shows that a name does not exist.
+    pub(super) fn listing_lacks(&self, dir: Ino, name: &Name) -> bool {
+        self.cache.inode(dir).is_some_and(|dir| dir.size <= SEARCHED_MAX)
+            && self.cache.entry(dir, name).is_none()
+            && self.cache.listing_lacks(dir, name)
+    }
+
     /// Answers the lookup of a name that the copy of its directory's listing lacks.
     pub(super) fn deny(&mut self, cred: &Cred, dir: Ino, name: &Name, now: u64) -> Option<Reply> {
-        if self.cache.inode(dir)?.size > SEARCHED_MAX || !self.cache.listing_lacks(dir, name) {
+        if !self.listing_lacks(dir, name) {
             return None;
         }
         self.answer_by_inode(dir, now, |inode| answer::look_up_in_vain(cred, (dir, inode), name))

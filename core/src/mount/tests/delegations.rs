@@ -365,6 +365,8 @@ fn a_rename_to_a_name_that_a_listing_has_denied_fetches_its_copy_or_returns_the_
         answer(&mut s, true);
         s.call(Call::Ask(Lookup { dir: Ino::ROOT, name: LookupName::Name(name.clone()) }.into()));
         assert_eq!(s.told(), []);
+        // The mount forgets its denials each second.
+        s.mount.ahead.missing = Default::default();
         let rename =
             Rename { dir: DIR, name: name.clone(), new_dir: Ino::ROOT, new_name: name, how: RenameHow::Replace };
         s.call(Call::Do(rename.into()));
