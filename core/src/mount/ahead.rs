@@ -56,7 +56,7 @@ const NEIGHBOURS_APART: usize = 64;
 /// The pages that are listed ahead of a program in a long directory, at first.
 const PAGES_AHEAD: usize = 3;
 /// A pattern ends with a pause of this length. So a person who types `ls` twice starts no walk.
-const PATTERN_US: u64 = 1_000_000;
+pub(super) const PATTERN_US: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Ahead {
@@ -222,7 +222,7 @@ impl Ahead {
             (Query::Lookup(lookup), Reply::Failed(Errno::ENOENT), _) if !facts.is_empty() => {
                 self.looked_in_vain(lookup.dir, copies);
             }
-            (_, Reply::Done(Answer::Xattr(bytes) | Answer::XattrNames(bytes)), _) => self.xattrs.answered(bytes),
+            (Query::GetXattr(_) | Query::ListXattr(_), ..) => self.xattrs.answered(reply, call == NOBODY),
             (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, copies, now),
             (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, end }), Some(_)) => {
                 // A walk looks up evicted directories. Their page also has those that the walk has passed.

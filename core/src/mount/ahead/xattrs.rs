@@ -4,11 +4,15 @@
 //! and a listing brings none of them. If one question goes to the node for two files of a [`GROUP`], the mount asks it
 //! for all others too. These guesses go out before the program's question, so their answers are here with its answer.
 //!
-//! Invariant: a pattern has each question guessed once for a group, even if the guesses bring no copies.
+//! Invariants:
+//! * a pattern has each question guessed once for a group, even if the guesses bring no copies;
+//! * at most [`UNDER_WAY_MAX`] guesses are unanswered.
 
-use crate::meta::Query;
+use super::PATTERN_US;
 use crate::meta::ops::{GetXattr, ListXattr};
+use crate::meta::{Answer, Query};
 use crate::mount::copies::Copies;
+use crate::session::Reply;
 use crate::types::Ino;
 use std::collections::VecDeque;
 
@@ -16,12 +20,14 @@ use std::collections::VecDeque;
 const GROUP: u64 = 32;
 /// The longest answer that is worth guessing.
 const SHORT_MAX: usize = 4_096;
-/// The most patterns, and the pause that ends one.
 const PATTERNS_MAX: usize = 128;
-const PATTERN_US: u64 = 1_000_000;
+const UNDER_WAY_MAX: usize = 128;
 
 #[derive(Default)]
-pub(crate) struct Xattrs(VecDeque<Pattern>);
+pub(crate) struct Xattrs {
+    patterns: VecDeque<Pattern>,
+    under_way: usize,
+}
 
 struct Pattern {
     /// The question, as it would be for the first number of the group.
@@ -42,25 +48,29 @@ impl Xattrs {
         let about = |ino| name.cloned().map_or(ListXattr { ino }.into(), |name| GetXattr { ino, name }.into());
         let group = Ino(ino.0 - ino.0 % GROUP);
         let new = Pattern { query: about(group), first: Some(ino), until: now + PATTERN_US };
-        if !self.is_second(new, now) || !copies.have_room_for_guess() {
+        if self.under_way + GROUP as usize > UNDER_WAY_MAX || !self.is_second(new, now) || !copies.have_room_for_guess()
+        {
             return Vec::new();
         }
         let others = copies.cache.inodes(group..Ino(group.0.saturating_add(GROUP))).filter(|(other, _)| *other != ino);
-        others.map(|(other, _)| about(other)).filter(|guess| !copies.have_answer(guess)).collect()
+        let guesses = Vec::from_iter(others.map(|(other, _)| about(other)).filter(|guess| !copies.have_answer(guess)));
+        self.under_way += guesses.len();
+        guesses
     }
 
     /// Notes the node's answer. A long one ends all patterns, because a group of them would hold up all other answers.
-    pub(super) fn answered(&mut self, bytes: &[u8]) {
-        if bytes.len() > SHORT_MAX {
-            self.0.clear();
+    pub(super) fn answered(&mut self, reply: &Reply, was_guess: bool) {
+        self.under_way -= usize::from(was_guess);
+        if matches!(reply, Reply::Done(Answer::Xattr(bytes) | Answer::XattrNames(bytes)) if bytes.len() > SHORT_MAX) {
+            self.patterns.clear();
         }
     }
 
     fn is_second(&mut self, new: Pattern, now: u64) -> bool {
-        self.0.retain(|pattern| now < pattern.until);
-        let Some(pattern) = self.0.iter_mut().find(|pattern| pattern.query == new.query) else {
-            self.0.push_front(new);
-            self.0.truncate(PATTERNS_MAX);
+        self.patterns.retain(|pattern| now < pattern.until);
+        let Some(pattern) = self.patterns.iter_mut().find(|pattern| pattern.query == new.query) else {
+            self.patterns.push_front(new);
+            self.patterns.truncate(PATTERNS_MAX);
             return false;
         };
         pattern.until = new.until;

@@ -31,3 +31,18 @@ fn a_list_with_a_trusted_name_gets_no_copy_and_is_guessed_only_once() {
     files.iter().for_each(|&ino| drop(reader.ask(ListXattr { ino })));
     assert_eq!((reader.round_trips, reader.questions), (60, 60 + 2 * 29));
 }
+
+#[test]
+fn many_programs_at_once_cause_a_bounded_number_of_guesses() {
+    let (mut reader, files) = tagged("user.a");
+    for round in 0..2 {
+        for number in 0..20 {
+            let name = XattrName::new(format!("user.{round}.{number}").as_bytes()).unwrap();
+            for &ino in &files[..2] {
+                reader.script.call(Call::Ask(GetXattr { ino, name: name.clone() }.into()));
+            }
+        }
+        reader.round_trip();
+        assert_eq!(std::mem::take(&mut reader.questions), 2 * 20 + 4 * 29);
+    }
+}
