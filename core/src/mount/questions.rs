@@ -169,7 +169,7 @@ impl MountMachine {
             return self.wake();
         }
         if let Reply::Done(Answer::Layout(layout)) = &reply {
-            self.read_ahead.saw(layout, &self.copies);
+            self.read_ahead.saw(layout, &self.copies, now);
         }
         if let (READ_AHEAD, Query::ReadLayout(guess)) = (call, query) {
             return self.layout_came(guess, reply);

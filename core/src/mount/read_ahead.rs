@@ -10,23 +10,28 @@
 //! * **It jumps around in a file that does not change** (a table of a database). If the file is small enough to keep, the
 //!   mount fetches the whole windows around some of the reads.
 //!
+//! `tar` and `baton put` make files in any order, and `rsync`, `git` and `cat *` read them by name. If a program has come
+//! from the names beside a file, the files with the next names take the place of those with the next numbers.
+//!
 //! The inputs are opens and reads, and the outputs are questions for layouts. The answers go into [`Layouts`], and the
 //! shell fetches their slices. These questions bring no copies, so a wrong guess causes no recall.
 //!
 //! Invariant: at most [`UNDER_WAY_MAX`] guesses are unanswered, with at most [`SHORT_BYTES_MAX`] of short files.
 
+mod files;
 mod whole_files;
 
+pub(super) use files::Files;
+
+use super::ahead::PATTERN_US;
 use super::copies::Copies;
-use super::journal::Journal;
 use super::layouts::{Layouts, WINDOW, Window, inline_bytes, window_of};
-use super::records::Records;
 use crate::limits::{FILE_SIZE_MAX, INLINE_WRITE_MAX};
 use crate::meta::ops::ReadLayout;
 use crate::meta::{Inode, Layout};
 use crate::types::{Ino, Kind, Version};
+use files::Neighbour;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
 use whole_files::WholeFiles;
 
 const UNDER_WAY_MAX: usize = 64;
@@ -37,9 +42,9 @@ const SHORT_BYTES_MIN: u64 = 128 << 10;
 const SHORT_BYTES_MAX: u64 = 512 << 10;
 /// Short files are asked for in groups of this many inode numbers.
 const GROUP: u64 = 16;
-/// The number of other files nearby that must have been opened, and the time for that.
+/// The number of other files nearby that must have been opened, and the names on each side that count as nearby.
 const NEIGHBOURS: usize = 2;
-const PATTERN_US: u64 = 1_000_000;
+const NAMES_NEARBY: usize = 4;
 /// The most bytes ahead of one reader: the flow-control window of a connection.
 const AHEAD_MAX: u64 = 8 * WINDOW;
 /// The distance in inode numbers up to which a longer file counts as a neighbour.
@@ -85,25 +90,6 @@ struct Jumps {
     left: u32,
 }
 
-/// The files whose layouts can be asked for ahead: those with a copy, and delegated ones without waiting changes.
-#[derive(Clone, Copy)]
-pub(super) struct Files<'m> {
-    pub(super) copies: &'m Copies,
-    pub(super) records: &'m Records,
-    pub(super) journal: &'m Journal,
-}
-
-impl<'m> Files<'m> {
-    fn inode(self, ino: Ino) -> Option<&'m Inode> {
-        self.inodes(ino..Ino(ino.0 + 1)).next().map(|(_, inode)| inode)
-    }
-
-    fn inodes(self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &'m Inode)> {
-        let copied = self.copies.cache.inodes(inos.clone()).filter(move |(ino, _)| !self.records.holds(*ino));
-        self.records.inodes(inos).filter(move |(ino, _)| !self.journal.has_changes_of(*ino)).chain(copied)
-    }
-}
-
 /// Returns the memory for layouts: the eighth of the cache that the copies leave free.
 pub(super) fn room(copies: &Copies) -> usize {
     copies.caching.bytes / 8
@@ -133,27 +119,50 @@ impl ReadAhead {
     pub(super) fn opened(&mut self, ino: Ino, known: Files<'_>, now: u64) -> Vec<ReadLayout> {
         let Some(opened) = known.inode(ino).filter(|inode| is_short(inode)) else { return Vec::new() };
         self.opened.retain(|(other, at)| *other != ino && now <= at + PATTERN_US);
-        let near = self.opened.iter().filter(|(other, _)| other.0.abs_diff(ino.0) <= 2 * GROUP).count();
-        let mut files = vec![(ino, opened)];
-        if near >= NEIGHBOURS {
-            let group = ino.0 - ino.0 % GROUP;
-            let around = known.inodes(Ino(group.saturating_sub(GROUP))..Ino(group + 2 * GROUP));
-            // In a small cache, the files of the three groups must not push each other out.
-            let longest = room(known.copies) as u64 / (8 * GROUP);
-            files.extend(
-                around.filter(|(_, inode)| is_short(inode) && inode.size <= longest && have_same_rights(inode, opened)),
-            );
-        }
+        // In a small cache, the files of three groups must not push each other out.
+        let longest = room(known.copies) as u64 / (8 * GROUP);
+        let mut files = self.next_to_open(ino, known);
+        files.retain(|Neighbour { inode, .. }| {
+            is_short(inode) && inode.size <= longest && have_same_rights(inode, opened)
+        });
+        files.push(Neighbour { ino, inode: opened, distance: 0 });
         self.opened.push_front((ino, now));
         self.opened.truncate(RECENT_MAX);
-        files.retain(|(file, inode)| self.layouts.get((*file, 0), inode).is_none());
-        files.sort_by_key(|(file, _)| file.0.abs_diff(ino.0));
+        files.retain(|file| self.layouts.get((file.ino, 0), file.inode).is_none());
+        if files.is_empty() {
+            return Vec::new();
+        }
+        files.sort_by_key(|file| file.distance.abs());
         let mut room = self.room_for_short(now);
-        let guess = |(file, inode): (Ino, &Inode)| {
+        let guess = |Neighbour { ino, inode, .. }| {
             let left = room.checked_sub(inode.size)?;
-            self.guess((file, 0), inode.size).inspect(|_| room = left)
+            self.guess((ino, 0), inode.size).inspect(|_| room = left)
         };
         files.into_iter().filter_map(guess).collect()
+    }
+
+    /// Returns the files that will probably be opened after a short one.
+    fn next_to_open<'m>(&self, ino: Ino, known: Files<'m>) -> Vec<Neighbour<'m>> {
+        let opened = || self.opened.iter().map(|(other, _)| other);
+        let is_near = |other: &Ino| other.0.abs_diff(ino.0) <= 2 * GROUP;
+        let goes_by_name = |is_upwards: &bool| {
+            let behind = known.copies.cache.beside(ino, !is_upwards, NAMES_NEARBY);
+            opened().take(NAMES_NEARBY).filter(|other| behind.contains(other)).count() >= NEIGHBOURS
+        };
+        if !opened().take(NEIGHBOURS).all(is_near)
+            && let Some(is_upwards) = [true, false].into_iter().find(goes_by_name)
+        {
+            let ahead = Vec::from_iter(known.by_name(ino, is_upwards, 2 * GROUP as usize));
+            // Only the numbers lead on from a small directory to the next one.
+            if ahead.len() >= GROUP as usize {
+                return ahead;
+            }
+        }
+        if opened().filter(|other| is_near(other)).count() < NEIGHBOURS {
+            return Vec::new();
+        }
+        let group = ino.0 - ino.0 % GROUP;
+        known.by_number(ino, group.saturating_sub(GROUP)..group + 2 * GROUP).collect()
     }
 
     /// Returns the bytes of short files that may be asked for now.
@@ -203,12 +212,13 @@ impl ReadAhead {
 
     /// Notes that a program has read most of a file, and has come to its end. Returns the guesses.
     fn finished(&mut self, ino: Ino, inode: &Inode, known: Files<'_>) -> Vec<ReadLayout> {
-        let around = known.inodes(Ino(ino.0.saturating_sub(REACH))..Ino(ino.0 + REACH));
-        let alike =
-            around.filter(|(other, its)| *other != ino && is_medium(its, known.copies) && have_same_rights(its, inode));
-        let others = alike.map(|(other, its)| (other, its.size)).collect();
+        let is_alike =
+            |other: &Neighbour<'_>| is_medium(other.inode, known.copies) && have_same_rights(other.inode, inode);
+        let by_number = known.by_number(ino, ino.0.saturating_sub(REACH)..ino.0 + REACH).filter(is_alike).collect();
+        let by_name = [true, false].into_iter().flat_map(|is_upwards| known.by_name(ino, is_upwards, UNDER_WAY_MAX));
+        let others = self.whole_files.in_order(by_number, || by_name.filter(is_alike).collect());
         let room = UNDER_WAY_MAX - self.under_way.len();
-        let windows = self.whole_files.finished((ino, inode.size), others, lead(known.copies), room);
+        let windows = self.whole_files.finished((ino, inode.size), &others, lead(known.copies), room);
         windows.into_iter().filter_map(|window| self.guess(window, 0)).collect()
     }
 
@@ -239,9 +249,9 @@ impl ReadAhead {
     }
 
     /// Notes any layout from the node.
-    pub(super) fn saw(&mut self, layout: &Layout, copies: &Copies) {
+    pub(super) fn saw(&mut self, layout: &Layout, copies: &Copies, now: u64) {
         if layout.size > INLINE_WRITE_MAX as u64 {
-            self.whole_files.came_inline(inline_bytes(layout), lead(copies));
+            self.whole_files.came_inline(inline_bytes(layout), lead(copies), now);
         }
     }
 

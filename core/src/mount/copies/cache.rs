@@ -2,7 +2,7 @@
 //! [listed](super::listed) file. Callers see no difference: a file is singled out when they need its `Held`.
 
 use super::held::{Held, Origin, Times};
-use super::listed::Listed;
+use super::listed::{Listed, Place};
 use super::page::Rest;
 use crate::limits::FORGOTTEN_AT_ONCE;
 use crate::meta::{Entry, Fact, Inode, Key, Record, Value};
@@ -19,6 +19,12 @@ pub(crate) struct Cache {
     listed: Listed,
     /// Copies that have ended. They are freed in steps, because the kernel's pages cannot wait for that.
     ended: btree_map::IntoIter<Object, Held>,
+}
+
+type Named<'c> = (&'c Name, &'c Entry);
+
+fn places_in(dir: Ino) -> Range<Place> {
+    (dir, Name::first())..(Ino(dir.0.saturating_add(1)), Name::first())
 }
 
 /// Looking.
@@ -96,9 +102,46 @@ impl Cache {
 
     /// Returns the known entries of a directory.
     pub(crate) fn entries_in(&self, dir: Ino) -> impl Iterator<Item = Entry> {
-        let [.., names] = Object::all_of(dir);
-        let entries = self.held.range(names).filter_map(|(_, held)| held.entry());
-        entries.chain(self.listed.names_in(dir).map(|(_, entry)| entry)).copied()
+        let (held, listed) = self.names(places_in(dir));
+        held.flatten().chain(listed).map(|(_, entry)| *entry)
+    }
+
+    /// Returns the objects of the known names after a file's name or before it, the nearest first. The search ends after
+    /// `reach` names, even if they are missing ones.
+    pub(crate) fn beside(&self, file: Ino, is_upwards: bool, reach: usize) -> Vec<Ino> {
+        let Some(place) = self.place_of(file) else { return Vec::new() };
+        let (all, mut found) = (places_in(place.0), Vec::new());
+        if is_upwards {
+            let (held, listed) = self.names(place..all.end);
+            found.extend(held.take(reach + 1).flatten().chain(listed.take(reach + 1)));
+            found.sort_by_key(|(name, _)| *name);
+        } else {
+            let (held, listed) = self.names(all.start..place);
+            found.extend(held.rev().take(reach).flatten().chain(listed.rev().take(reach)));
+            found.sort_by_key(|(name, _)| Reverse(*name));
+        }
+        found.into_iter().map(|(_, entry)| entry.ino).filter(|ino| *ino != file).take(reach).collect()
+    }
+
+    /// Returns the name under which a file was listed, or last shown to the kernel.
+    fn place_of(&self, file: Ino) -> Option<Place> {
+        match self.held.get(&Object::Rights(file)).and_then(|rights| rights.names.latest()) {
+            Some(Object::Entry(dir, name)) => Some((*dir, name.clone())),
+            _ => self.listed.place(file).cloned(),
+        }
+    }
+
+    /// Returns the ordinary copies of names, with `None` for a missing name, and the listed names.
+    fn names(
+        &self,
+        places: Range<Place>,
+    ) -> (impl DoubleEndedIterator<Item = Option<Named<'_>>>, impl DoubleEndedIterator<Item = Named<'_>>) {
+        let object = |(dir, name): &Place| Object::Entry(*dir, name.clone());
+        let held = self.held.range(object(&places.start)..object(&places.end)).map(|(object, held)| match object {
+            Object::Entry(_, name) => Some((name, held.entry()?)),
+            _ => None,
+        });
+        (held, self.listed.entries(places))
     }
 
     /// Returns the value under a key, if it is known. `object` returns the object whose copy has to protect it.

@@ -15,7 +15,7 @@ use std::cmp::max_by_key;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Range;
 
-type Place = (Ino, Name);
+pub(super) type Place = (Ino, Name);
 
 #[derive(Default)]
 pub(super) struct Listed {
@@ -89,9 +89,12 @@ impl Listed {
         self.files.range(inos).map(|(ino, file)| (*ino, &file.inode))
     }
 
-    pub(super) fn names_in(&self, dir: Ino) -> impl Iterator<Item = (&Name, &Entry)> {
-        let names = self.names.range((dir, Name::first())..).take_while(move |((of, _), _)| *of == dir);
-        names.map(|((_, name), entry)| (name, entry))
+    pub(super) fn entries(&self, places: Range<Place>) -> impl DoubleEndedIterator<Item = (&Name, &Entry)> {
+        self.names.range(places).map(|((_, name), entry)| (name, entry))
+    }
+
+    pub(super) fn place(&self, ino: Ino) -> Option<&Place> {
+        self.files.get(&ino).map(|file| &file.place)
     }
 
     /// Whether a file is here under this name.

@@ -25,6 +25,10 @@ impl KnownNames {
         self.0.push((name.clone(), until));
     }
 
+    pub(super) fn latest(&self) -> Option<&Object> {
+        self.0.last().map(|(name, _)| name)
+    }
+
     pub(crate) fn into_vec(self) -> Vec<Object> {
         self.0.into_iter().map(|(name, _)| name).collect()
     }

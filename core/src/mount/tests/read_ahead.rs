@@ -1,8 +1,9 @@
 //! Programs that read files, and the round trips that they wait for.
 
 use super::*;
-use crate::meta::testing::{World, slice};
-use crate::types::Object;
+use crate::meta::ops::{Lookup, LookupName, ReadDir};
+use crate::meta::testing::{World, name, slice};
+use crate::types::{Cookie, Object};
 
 const MIB: u32 = 1 << 20;
 const PHOTO: u32 = 90_000;
@@ -315,5 +316,34 @@ fn a_fast_link_gets_more_short_files_at_once_than_a_slow_one() {
             std::mem::take(&mut reader.asked).len()
         });
         assert_eq!(at_once.max(), Some(most));
+    }
+}
+
+/// Returns a mount that has listed 300 files. Files with neighbouring names were made far apart.
+fn shuffled(data: fn(Ino) -> WriteData) -> Reader {
+    let mut reader = Reader::new();
+    for number in 0..300 {
+        let ino = reader.world.file(&format!("{:03}", number * 19 % 300));
+        reader.world.run(&Cred::ROOT, Write { ino, at: WriteAt::End, data: data(ino), kill_suid: false }).unwrap();
+    }
+    reader.script.mount.set_caching(Caching { bytes: 64 << 20, guesses: true });
+    reader.call(Call::Ask(ReadDir { ino: Ino::ROOT, after: Cookie(0), max: 400, attrs: true }.into()));
+    reader
+}
+
+#[test]
+fn a_reader_by_name_gets_the_files_with_the_next_names() {
+    for data in [|_| WriteData::Inline("short".into()), |ino: Ino| WriteData::Slice(slice(ino.0, PHOTO))] {
+        for numbers in [Vec::from_iter(0..100), Vec::from_iter((200..300).rev())] {
+            let mut reader = shuffled(data);
+            for number in numbers {
+                let lookup = Lookup { dir: Ino::ROOT, name: LookupName::Name(name(&format!("{number:03}"))) };
+                let Done::Answer(Answer::Attr(file)) = reader.call(Call::Ask(lookup.into())) else { panic!() };
+                reader.open(file.ino);
+                assert_eq!(reader.read(file.ino, 0, MIB).len() as u64, file.size);
+            }
+            let (waits, fetched) = (reader.round_trips, reader.asked.len());
+            assert!(waits <= 15 && fetched <= 100 + 32, "{waits} waits for {fetched} files");
+        }
     }
 }
