@@ -45,6 +45,8 @@ pub enum Planted {
     ListedAttributesKept,
     /// A kernel keeps the entries of a listing though the mount has no copies of them.
     ListingUncovered,
+    /// A kernel keeps a missing name though the mount has no copy of that name, as when a listing has denied it.
+    DenialUncovered,
     /// A kernel keeps the subdirectories of a listing for a second longer than it may.
     ListedDirectoriesKept,
     /// A recall misses the copy of the name of a file that came with a listing.
@@ -106,7 +108,7 @@ pub enum Planted {
 }
 
 impl Planted {
-    pub const ALL: [Planted; 35] = [
+    pub const ALL: [Planted; 36] = [
         Planted::EarlyPersisted,
         Planted::StaleReader,
         Planted::SliceNotStored,
@@ -127,6 +129,7 @@ impl Planted {
         Planted::ListedNamesKept,
         Planted::ListedAttributesKept,
         Planted::ListingUncovered,
+        Planted::DenialUncovered,
         Planted::ListedDirectoriesKept,
         Planted::ListedNameUnrecalled,
         Planted::ListedRightsUnrecalled,
@@ -184,6 +187,7 @@ impl Planted {
             Planted::ListedNamesKept => "listed-names-kept",
             Planted::ListedAttributesKept => "listed-attributes-kept",
             Planted::ListingUncovered => "listing-uncovered",
+            Planted::DenialUncovered => "denial-uncovered",
             Planted::ListedDirectoriesKept => "listed-directories-kept",
             Planted::ListedNameUnrecalled => "listed-name-unrecalled",
             Planted::ListedRightsUnrecalled => "listed-rights-unrecalled",

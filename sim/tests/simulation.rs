@@ -241,7 +241,9 @@ fn a_recall_that_misses_a_copy_of_a_listed_file_is_seen() {
 
 #[test]
 fn a_kernel_that_keeps_too_much_of_a_listing_is_seen() {
-    for planted in [Planted::ListedNamesKept, Planted::ListedAttributesKept, Planted::ListingUncovered] {
+    for planted in
+        [Planted::ListedNamesKept, Planted::ListedAttributesKept, Planted::ListingUncovered, Planted::DenialUncovered]
+    {
         is_seen(planted, 1_000);
     }
 }

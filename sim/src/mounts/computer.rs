@@ -363,7 +363,7 @@ impl Computer {
             && let Some(pending) = &self.processes[at].pending
         {
             let since = self.processes[at].since;
-            let valid = really_kept(scene, &pending.act, shell.clock().mono(scene.now), valid);
+            let valid = really_kept(scene, &pending.act, &outcome, shell.clock().mono(scene.now), valid);
             self.kernel.hear(&pending.act, since, &outcome, valid);
             if let Some((directories, longer)) = kept_longer(scene, &outcome, valid) {
                 self.kernel.hear(&pending.act, self.kernel.since(), &directories, longer);

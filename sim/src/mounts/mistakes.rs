@@ -8,7 +8,7 @@ use baton_core::meta::ops::{Return, WriteAt};
 use baton_core::meta::{Answer, Fact, Op, Record, Terms};
 use baton_core::mount::{Done, Valid};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
-use baton_core::types::{Kind, Object, SessionId};
+use baton_core::types::{Errno, Kind, Object, SessionId};
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -172,7 +172,7 @@ fn is_missed(planted: Planted, object: &Object) -> bool {
 }
 
 /// Returns the times for which the kernel really keeps the reply to an act.
-pub(super) fn really_kept(scene: &mut Scene, act: &Act, now: u64, valid: Valid) -> Valid {
+pub(super) fn really_kept(scene: &mut Scene, act: &Act, outcome: &Outcome, now: u64, valid: Valid) -> Valid {
     let is_listing = matches!(act, Act::List { .. });
     let makes = matches!(act, Act::Create { .. } | Act::Mkdir { .. } | Act::Symlink { .. });
     let is_kept = valid.entry > 0;
@@ -185,6 +185,9 @@ pub(super) fn really_kept(scene: &mut Scene, act: &Act, now: u64, valid: Valid) 
         (Some(Planted::ListedAttributesKept), true) if is_listing => longer_attributes,
         (Some(Planted::ListingUncovered), false) if is_listing => {
             Valid { entry: now + 100_000, attr: now + 100_000, ..valid }
+        }
+        (Some(Planted::DenialUncovered), false) if matches!(outcome, Err(Errno::ENOENT)) => {
+            Valid { entry: now + 100_000, ..valid }
         }
         (Some(Planted::MadeAttributesKept), true) if makes => longer_attributes,
         _ => valid,
