@@ -40,6 +40,8 @@ pub(crate) const READING: Script = &[
     ("N / 10 missing names", "for d in $(seq 0 10 $((N - 1))); do test ! -e $OTHER/tree/$d/.gitignore; done"),
     ("make N / 20 photos", "mkdir photos; head -c $((10 * N))K /dev/zero | split -b 200K -a 7 - photos/"),
     ("cat the photos", "cat $OTHER/photos/*"),
+    ("shuffle the photos", "mkdir shuffled; ls photos | shuf | tar c -C photos -T - | tar x -C shuffled"),
+    ("cat them by name", "cat $OTHER/shuffled/*"),
     ("make 30 N files", "mkdir many; cd many; for i in $(seq $((30 * N))); do : > $i; done"),
     ("find -size", "find $OTHER/many -size +1"),
     ("find -size, again", "find $OTHER/many -size +1"),

@@ -273,20 +273,29 @@ fn await_few_questions(address: &str, most: u64, program: impl Fn(&Mount)) -> Mo
     })
 }
 
+/// Reads 240 of 300 files in the order of their making and of their names, and then all after a change of the next ones.
 #[test]
 fn photos_are_fetched_ahead_and_show_later_changes() {
     let cluster = Cluster::start();
     let place = Place::new(&cluster, "photos");
-    place.sh("head -c 20000K /dev/urandom | split -db 200K; baton put . $T");
-    let writer = cluster.mount();
-    let sum = |mount: &Mount, files| sh(&mount.path("photos"), &format!("cat {files} | cksum"));
-    let first = place.sh("cat x[0-6]* | cksum");
-    let reader = await_few_questions(cluster.address(cluster.leader()), 40, |reader| {
-        assert_eq!(sum(reader, "x[0-6]*"), first);
-    });
-    let change = "for f in x7*; do printf new | dd of=$f conv=notrunc status=none; done";
-    sh(&writer.path("photos"), change);
-    assert_eq!(sum(&reader, "x*"), place.sh(&format!("{change}; cat x* | cksum")));
+    // Files with neighbouring names are made far apart, whatever order the local folder has.
+    let shuffled = "for n in $(seq 0 299); do echo x$((100 + n * 19 % 300)); done";
+    place.sh("head -c 30000K /dev/urandom | split -a 3 --numeric-suffixes=100 -b 100K");
+    place.sh(&format!("baton put $({shuffled}) $T"));
+    let writer = mount(&cluster.addresses(), "op");
+    for order in ["ls -i | sort -n | grep -o 'x.*'", "ls"] {
+        let names = sh(&writer.path("photos"), order);
+        let names = Vec::from_iter(names.lines());
+        let read = format!("ls -l > /dev/null; cat {} | cksum", names[..240].join(" "));
+        let sum = place.sh(&read);
+        let reader = await_few_questions(cluster.address(cluster.leader()), 40, |reader| {
+            assert_eq!(sh(&reader.path("photos"), &read), sum);
+        });
+        let next = names[240..245].join(" ");
+        let change = format!("for f in {next}; do echo {next} | dd of=$f conv=notrunc status=none; done");
+        sh(&writer.path("photos"), &change);
+        assert_eq!(sh(&reader.path("photos"), "cat x* | cksum"), place.sh(&format!("{change}; cat x* | cksum")));
+    }
 }
 
 #[test]
@@ -325,9 +334,9 @@ fn a_listing_from_before_a_delegation_denies_no_newer_name() {
 #[test]
 fn extended_attributes_come_in_groups_and_show_later_changes() {
     let cluster = Cluster::start();
-    put_tree(&Place::new(&cluster, "tagged"), 1, 100);
     let writer = mount(&cluster.addresses(), "op");
-    let file = |mount: &Mount, number: u8| mount.path(&format!("tagged/1/{number}"));
+    sh(&writer.folder("tagged"), "seq 100 | xargs touch");
+    let file = |mount: &Mount, number: u8| mount.path(&format!("tagged/{number}"));
     let set = |number, name: &str, value| setxattr(file(&writer, number), name, &[value], XattrFlags::empty()).unwrap();
     let check = |reader: &Mount, number, names: &[u8], value| {
         let mut bytes = [0; 64];
