@@ -178,3 +178,7 @@ pub const REPLAYED_WRITE_MAX: usize = 1024 * 1024;
 /// The longest file that a mount copies ahead: 1 MiB. One operation has to reach all its extents, and appends leave fewer
 /// than two for each piece.
 pub const REPLAYED_COPY_MAX: u64 = EXTENTS_AT_ONCE as u64 / 2 * INLINE_PIECE;
+
+/// The longest pause within a pattern of calls from which a mount guesses the next ones. A person who types `ls` twice
+/// starts no walk.
+pub const PATTERN_US: u64 = 1_000_000;

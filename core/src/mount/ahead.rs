@@ -28,7 +28,7 @@ use super::copies::Copies;
 use super::records::Records;
 use super::session::Question;
 use super::under_way::NOBODY;
-use crate::limits::LISTING_MAX;
+use crate::limits::{LISTING_MAX, PATTERN_US};
 use crate::meta::ops::{Lookup, LookupName, ReadDir};
 use crate::meta::{Answer, DirEntry, Fact, Query, Record, Value};
 use crate::session::Reply;
@@ -55,8 +55,6 @@ const CLOSE: u64 = 128;
 const NEIGHBOURS_APART: usize = 64;
 /// The pages that are listed ahead of a program in a long directory, at first.
 const PAGES_AHEAD: usize = 3;
-/// A pattern ends with a pause of this length. So a person who types `ls` twice starts no walk.
-pub(super) const PATTERN_US: u64 = 1_000_000;
 
 #[derive(Default)]
 pub(super) struct Ahead {

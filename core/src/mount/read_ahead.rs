@@ -23,10 +23,9 @@ mod whole_files;
 
 pub(super) use files::Files;
 
-use super::ahead::PATTERN_US;
 use super::copies::Copies;
 use super::layouts::{Layouts, WINDOW, Window, inline_bytes, window_of};
-use crate::limits::{FILE_SIZE_MAX, INLINE_WRITE_MAX};
+use crate::limits::{FILE_SIZE_MAX, INLINE_WRITE_MAX, PATTERN_US};
 use crate::meta::ops::ReadLayout;
 use crate::meta::{Inode, Layout};
 use crate::types::{Ino, Kind, Version};

@@ -8,7 +8,7 @@
 //! * a pattern has each question guessed once for a group, even if the guesses bring no copies;
 //! * at most [`UNDER_WAY_MAX`] guesses are unanswered.
 
-use super::PATTERN_US;
+use crate::limits::PATTERN_US;
 use crate::meta::ops::{GetXattr, ListXattr};
 use crate::meta::{Answer, Query};
 use crate::mount::copies::Copies;

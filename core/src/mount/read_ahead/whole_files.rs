@@ -12,8 +12,8 @@
 //! * they begin within `lead` bytes of such a file.
 
 use super::files::Neighbour;
+use crate::limits::PATTERN_US;
 use crate::meta::Inode;
-use crate::mount::ahead::PATTERN_US;
 use crate::mount::layouts::{WINDOW, Window};
 use crate::types::Ino;
 use std::collections::VecDeque;
