@@ -2,10 +2,10 @@
 //!
 //! `cp -a`, `rsync -X` and newer versions of `ls -l` ask the same questions about the extended attributes of each file,
 //! and a listing brings none of them. If one question goes to the node for two files of a [`GROUP`], the mount asks it
-//! for all others too. These guesses go out before the program's question, so their answers are here with its answer.
+//! for all known others. These guesses go out before the program's question, so their answers are here with its answer.
 //!
 //! Invariants:
-//! * a pattern has each question guessed once for a group, even if the guesses bring no copies;
+//! * a pattern has each question guessed once for a file, even if the guesses bring no copies;
 //! * at most [`UNDER_WAY_MAX`] guesses are unanswered.
 
 use crate::limits::PATTERN_US;
@@ -17,7 +17,7 @@ use crate::types::Ino;
 use std::collections::VecDeque;
 
 /// The number of inodes in a group.
-const GROUP: u64 = 32;
+const GROUP: u64 = u32::BITS as u64;
 /// The longest answer that is worth guessing.
 const SHORT_MAX: usize = 4_096;
 const PATTERNS_MAX: usize = 128;
@@ -32,8 +32,8 @@ pub(crate) struct Xattrs {
 struct Pattern {
     /// The question, as it would be for the first number of the group.
     query: Query,
-    /// The file that the program has asked about, until the others are guessed.
-    first: Option<Ino>,
+    /// One bit for each file of the group that the question was asked or guessed for.
+    asked: u32,
     until: u64,
 }
 
@@ -47,13 +47,20 @@ impl Xattrs {
         };
         let about = |ino| name.cloned().map_or(ListXattr { ino }.into(), |name| GetXattr { ino, name }.into());
         let group = Ino(ino.0 - ino.0 % GROUP);
-        let new = Pattern { query: about(group), first: Some(ino), until: now + PATTERN_US };
-        if self.under_way + GROUP as usize > UNDER_WAY_MAX || !self.is_second(new, now) || !copies.have_room_for_guess()
-        {
+        let bit = |ino: Ino| 1 << (ino.0 % GROUP);
+        let has_room = self.under_way + GROUP as usize <= UNDER_WAY_MAX && copies.have_room_for_guess();
+        let Pattern { asked, until, .. } = self.pattern(about(group), now);
+        (*asked, *until) = (*asked | bit(ino), now + PATTERN_US);
+        if *asked == bit(ino) || !has_room {
             return Vec::new();
         }
-        let others = copies.cache.inodes(group..Ino(group.0.saturating_add(GROUP))).filter(|(other, _)| *other != ino);
-        let guesses = Vec::from_iter(others.map(|(other, _)| about(other)).filter(|guess| !copies.have_answer(guess)));
+        let mut guesses = Vec::new();
+        for (other, _) in copies.cache.inodes(group..Ino(group.0.saturating_add(GROUP))) {
+            if *asked & bit(other) == 0 {
+                *asked |= bit(other);
+                guesses.extend(Some(about(other)).filter(|guess| !copies.have_answer(guess)));
+            }
+        }
         self.under_way += guesses.len();
         guesses
     }
@@ -66,14 +73,14 @@ impl Xattrs {
         }
     }
 
-    fn is_second(&mut self, new: Pattern, now: u64) -> bool {
+    /// Returns the pattern of a question, which may be a new one.
+    fn pattern(&mut self, query: Query, now: u64) -> &mut Pattern {
         self.patterns.retain(|pattern| now < pattern.until);
-        let Some(pattern) = self.patterns.iter_mut().find(|pattern| pattern.query == new.query) else {
-            self.patterns.push_front(new);
+        let at = self.patterns.iter().position(|pattern| pattern.query == query);
+        if at.is_none() {
+            self.patterns.push_front(Pattern { query, asked: 0, until: now });
             self.patterns.truncate(PATTERNS_MAX);
-            return false;
-        };
-        pattern.until = new.until;
-        pattern.first.take_if(|first| Some(*first) != new.first).is_some()
+        }
+        &mut self.patterns[at.unwrap_or(0)]
     }
 }

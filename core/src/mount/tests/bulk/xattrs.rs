@@ -29,7 +29,7 @@ fn each_question_is_asked_once_for_each_file_and_twice_awaited_in_each_group() {
 fn a_list_with_a_trusted_name_gets_no_copy_and_is_guessed_only_once() {
     let (mut reader, files) = tagged("trusted.a");
     files.iter().for_each(|&ino| drop(reader.ask(ListXattr { ino })));
-    assert_eq!((reader.round_trips, reader.questions), (60, 60 + 2 * 29));
+    assert_eq!((reader.round_trips, reader.questions), (60, 60 + 2 * 28));
 }
 
 #[test]
@@ -43,6 +43,16 @@ fn many_programs_at_once_cause_a_bounded_number_of_guesses() {
             }
         }
         reader.round_trip();
-        assert_eq!(std::mem::take(&mut reader.questions), 2 * 20 + 4 * 29);
+        assert_eq!(std::mem::take(&mut reader.questions), 2 * 20 + 4 * 28);
     }
+}
+
+#[test]
+fn files_that_become_known_after_the_second_question_are_guessed_too() {
+    let mut reader = Reader { store: tagged("user.a").0.store, ..Reader::new(&[]) };
+    for number in 0..30 {
+        let ino = reader.look_up(number);
+        reader.ask(ListXattr { ino });
+    }
+    assert!(reader.round_trips <= 10, "{}", reader.round_trips);
 }
