@@ -142,6 +142,9 @@ impl ReadAhead {
 
     /// Returns the files that will probably be opened after a short one.
     fn next_to_open<'m>(&self, ino: Ino, known: Files<'m>) -> Vec<Neighbour<'m>> {
+        if self.opened.len() < NEIGHBOURS {
+            return Vec::new();
+        }
         let opened = || self.opened.iter().map(|(other, _)| other);
         let is_near = |other: &Ino| other.0.abs_diff(ino.0) <= 2 * GROUP;
         let goes_by_name = |is_upwards: &bool| {

@@ -24,9 +24,9 @@ pub(super) struct Neighbour<'m> {
 
 impl<'m> Files<'m> {
     pub(super) fn inode(self, ino: Ino) -> Option<&'m Inode> {
-        match self.records.holds(ino) {
-            true => self.records.inode(ino).filter(|_| !self.journal.has_changes_of(ino)),
-            false => self.copies.cache.inode(ino),
+        match self.records.inode(ino) {
+            Some(own) => (!self.journal.has_changes_of(ino)).then_some(own),
+            None => self.copies.cache.inode(ino),
         }
     }
 
