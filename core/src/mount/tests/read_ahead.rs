@@ -128,6 +128,7 @@ impl Reader {
         for message in self.script.told() {
             let ToNode::Ask { id, query, keep, .. } = message else { continue };
             let (reply, facts) = answer_from(&self.world.store, &query, keep);
+            assert!(matches!(reply, Reply::Done(_)), "{query:?} gets {reply:?}");
             self.asked.extend(query.subject().filter(|_| matches!(query, Query::ReadLayout(_))));
             if self.answer_us > 0 {
                 self.script.now += self.answer_us;
