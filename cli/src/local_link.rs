@@ -21,7 +21,7 @@ const STATUS_PATIENCE: Duration = Duration::from_millis(200);
 const AHEAD_MAX: usize = 10;
 
 thread_local! {
-    /// Whether this is a node's thread. It brings the node's answers to the mount, and must never wait for a disk.
+    /// Whether this is a node's thread. It brings the node's answers to the mount, and has no time to copy slices.
     static IS_A_NODES: Cell<bool> = const { Cell::new(false) };
 }
 
@@ -139,10 +139,10 @@ impl Link for LocalLink {
         let slices = node.slices().clone();
         let claim = |part| (unpoisoned(self.prefetched.lock()).claim(&part, Instant::now()), part);
         let parts = Vec::from_iter(parts.into_iter().map(claim));
-        // Most often every part is on this node's disk or in its memory. Then no other thread needs to wake up.
+        // Most often every part is in this node's memory. Then no other thread needs to wake up.
         let here = |(claim, part): &(Option<Claim>, SlicePart)| match claim {
             Some(claim) => claim.now(),
-            None => slices.get_here(part).ok().map(Summed::into_data),
+            None => slices.get_cached(part).map(Summed::into_data),
         };
         if !(self.takes_turns || IS_A_NODES.get())
             && parts.iter().flat_map(|(claim, _)| claim).all(|claim| claim.now().is_some())

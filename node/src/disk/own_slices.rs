@@ -89,9 +89,9 @@ impl OwnSlices {
         self.store.stats()
     }
 
-    /// Reads a slice on this thread. Fails at once while the disk does not answer.
-    pub(crate) fn get_now(&self, part: &SlicePart) -> Result<Summed, SliceFault> {
-        if self.is_late() { Err(SliceFault::Unreachable) } else { get_here(&self.store, part) }
+    /// Reads from the page cache, on this thread. A miss starts a read, so nothing is tried while the disk is late.
+    pub(crate) fn get_cached(&self, part: &SlicePart) -> Option<Summed> {
+        if self.is_late() { None } else { self.store.get_cached(part.id, part.at, part.len) }
     }
 
     pub(crate) async fn get(&self, part: SlicePart) -> Result<Summed, SliceFault> {

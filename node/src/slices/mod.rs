@@ -139,9 +139,9 @@ impl Slices {
         found.get_or_insert_default().look(survey, now);
     }
 
-    /// Reads this node's own replica, on this thread. Fails at once while the disk does not answer.
-    pub fn get_here(&self, part: &SlicePart) -> Result<Summed, SliceFault> {
-        self.own.get_now(part)
+    /// Reads this node's own replica on this thread, if the page cache has it.
+    pub fn get_cached(&self, part: &SlicePart) -> Option<Summed> {
+        if self.replicas.may_read_own(part) { self.own.get_cached(part) } else { None }
     }
 
     /// Reads from this node if it has a good replica, and otherwise from the other nodes in turn.

@@ -87,14 +87,18 @@ impl Replicas {
         others
     }
 
+    /// Whether this node's replica counts. Bytes that the state does not list here may be those of a refused attempt.
+    pub(super) fn may_read_own(&self, part: &SlicePart) -> bool {
+        part.nodes.is_empty() || part.nodes.contains(&self.me)
+    }
+
     /// Reads from this node if it has a good replica, and otherwise from the other nodes in turn. If this node's
     /// replica is damaged, the next walk replaces it.
     ///
     /// This node's own disk is asked first. While the disk does not answer, the other nodes are asked first. If the
     /// first answer takes long, both are asked.
     pub(super) async fn get(&self, part: SlicePart) -> Result<Summed, SliceFault> {
-        // Bytes that the state does not list for this node may be those of a refused attempt.
-        if !part.nodes.is_empty() && !part.nodes.contains(&self.me) {
+        if !self.may_read_own(&part) {
             return self.get_from_others(&part).await;
         }
         let (own, others) = (self.own.get(part.clone()), self.get_from_others(&part));

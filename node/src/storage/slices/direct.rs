@@ -56,6 +56,11 @@ pub(super) fn write<'d>(
     file.write_all_at(&memory[..end], offset)
 }
 
+/// Whether a read of this length takes all of a long record.
+pub(super) fn can_read(location: Location, len: u32) -> bool {
+    len >= DIRECT_MIN && len == location.len
+}
+
 /// Reads a whole record from the disk, and returns its data if all of it is sound. The data keeps its buffer.
 pub(super) fn read(path: &Path, id: SliceId, location: Location, buffers: &Buffers) -> Option<Summed> {
     let (mut buffer, file) = (buffers.take()?, open(path, OFlags::RDONLY).ok()?);
@@ -85,6 +90,15 @@ impl Recent {
             self.older = std::mem::take(&mut self.newer);
         }
         self.newer.insert(id) && !self.older.contains(&id)
+    }
+
+    /// Notes a use of a slice only if it is recent. Returns whether it is.
+    pub(super) fn renew(&mut self, id: SliceId) -> bool {
+        let is_recent = self.newer.contains(&id) || self.older.contains(&id);
+        if is_recent {
+            self.note(id);
+        }
+        is_recent
     }
 }
 

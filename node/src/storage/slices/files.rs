@@ -6,10 +6,10 @@ use crate::storage::sync_folder;
 use crate::unpoisoned::unpoisoned;
 use rustix::buffer::spare_capacity;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
-use rustix::io::{Errno, pread, retry_on_intr};
+use rustix::io::{Errno, ReadWriteFlags, pread, preadv2, retry_on_intr};
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -56,15 +56,19 @@ impl Files {
         Ok(segments)
     }
 
-    pub(super) fn get(&self, segment: u32) -> io::Result<Arc<File>> {
+    pub(super) fn if_open(&self, segment: u32) -> Option<Arc<File>> {
         let mut open = self.lock();
         open.uses += 1;
         let now = open.uses;
-        if let Some((file, used)) = open.files.get_mut(&segment) {
-            *used = now;
-            return Ok(file.clone());
+        let (file, used) = open.files.get_mut(&segment)?;
+        *used = now;
+        Some(file.clone())
+    }
+
+    pub(super) fn get(&self, segment: u32) -> io::Result<Arc<File>> {
+        if let Some(file) = self.if_open(segment) {
+            return Ok(file);
         }
-        drop(open);
         let file = Arc::new(File::options().read(true).write(true).open(self.path(segment))?);
         self.lock().keep(segment, file.clone());
         Ok(file)
@@ -110,6 +114,14 @@ pub(super) fn read_up_to(file: &File, len: usize, offset: u64) -> io::Result<Vec
         }
     }
     bytes.truncate(len);
+    Ok(bytes)
+}
+
+/// Reads `len` bytes, or as many of them as the page cache has. Fails on a file system that cannot tell.
+pub(super) fn read_cached(file: &File, len: usize, offset: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; len];
+    let read = preadv2(file, &mut [IoSliceMut::new(&mut bytes)], offset, ReadWriteFlags::NOWAIT)?;
+    bytes.truncate(read);
     Ok(bytes)
 }
 

@@ -40,7 +40,7 @@ use buffers::Buffers;
 pub use direct::Cache;
 use direct::{DIRECT_MIN, Recent};
 pub use error::{Part, SliceError};
-use files::{Files, if_readable, punch};
+use files::{Files, if_readable, punch, read_cached, read_up_to};
 use index::Index;
 pub use index::Stats;
 use location::Location;
@@ -139,18 +139,15 @@ impl SliceStore {
 
     /// Returns `len` bytes of a slice, from `at` on.
     pub fn get(&self, id: SliceId, at: u32, len: u32) -> Result<Summed, SliceError> {
-        let location = self.location(id).ok_or(SliceError::Missing { id })?;
-        if at.checked_add(len).is_none_or(|end| end > location.len) {
-            return Err(SliceError::OutOfRange { id, at, len, has: location.len });
-        }
-        if len >= DIRECT_MIN
-            && len == location.len
+        let location = self.location_with(id, at, len)?;
+        if direct::can_read(location, len)
             && unpoisoned(self.recent.lock()).note(id)
             && let Some(whole) = direct::read(&self.files.path(location.segment), id, location, &self.buffers)
         {
             return Ok(whole);
         }
-        let read = self.files.get(location.segment).and_then(|file| read_record(&file, id, location, at, len));
+        let read =
+            self.files.get(location.segment).and_then(|file| read_record(read_up_to, &file, id, location, at, len));
         match if_readable(read).map(|read| read.unwrap_or(Err(Part::Sector))) {
             Ok(Ok(bytes)) => Ok(bytes),
             // A slice that was deleted meanwhile reads as zeros, or has no file.
@@ -161,6 +158,17 @@ impl SliceStore {
             }
             Err(error) => Err(SliceError::io("read", &self.files.path(location.segment))(error)),
         }
+    }
+
+    /// Returns the bytes of [`get`](Self::get) if the page cache has them, and does not wait for the disk.
+    pub fn get_cached(&self, id: SliceId, at: u32, len: u32) -> Option<Summed> {
+        let location = self.location_with(id, at, len).ok()?;
+        // Even a failed attempt fills the page cache, which a first read must not do.
+        if direct::can_read(location, len) && !unpoisoned(self.recent.lock()).renew(id) {
+            return None;
+        }
+        let file = self.files.if_open(location.segment)?;
+        read_record(read_cached, &file, id, location, at, len).ok()?.ok()
     }
 
     /// Deletes a slice, if it is there, and frees its room. A crash may undo the deletion.
@@ -212,6 +220,15 @@ impl SliceStore {
 
     fn location(&self, id: SliceId) -> Option<Location> {
         unpoisoned(self.index.read()).get(&id).copied()
+    }
+
+    /// Returns the location of a slice that has this range.
+    fn location_with(&self, id: SliceId, at: u32, len: u32) -> Result<Location, SliceError> {
+        let location = self.location(id).ok_or(SliceError::Missing { id })?;
+        if at.checked_add(len).is_none_or(|end| end > location.len) {
+            return Err(SliceError::OutOfRange { id, at, len, has: location.len });
+        }
+        Ok(location)
     }
 
     /// Frees the room of a record that is not in the index.

@@ -1,7 +1,6 @@
 //! Reads a record, and compares its blocks with their checksums.
 
 use super::error::Part;
-use super::files::read_up_to;
 use super::location::Location;
 use super::record::{self, BLOCK, HEADER_MAX, Header};
 use baton_core::types::SliceId;
@@ -13,13 +12,14 @@ use std::ops::Range;
 
 /// Reads and checks a range of a record; the inner error names the part that is damaged.
 pub(super) fn read_record(
+    read: fn(&File, usize, u64) -> io::Result<Vec<u8>>,
     file: &File,
     id: SliceId,
     location: Location,
     at: u32,
     len: u32,
 ) -> io::Result<Result<Summed, Part>> {
-    let Some(header) = record::header_of(id, location, &read_up_to(file, HEADER_MAX, location.offset())?) else {
+    let Some(header) = record::header_of(id, location, &read(file, HEADER_MAX, location.offset())?) else {
         return Ok(Err(Part::Header));
     };
     if len == 0 {
@@ -29,7 +29,7 @@ pub(super) fn read_record(
     let from = first * BLOCK;
     let to = ((at + len) as usize).next_multiple_of(BLOCK).min(location.len as usize);
     let start = location.offset() + record::data_start(location.len);
-    let blocks = Bytes::from(read_up_to(file, to - from, start + from as u64)?);
+    let blocks = Bytes::from(read(file, to - from, start + from as u64)?);
     let wanted = at as usize - from..(at + len) as usize - from;
     // The sums are computed before the blocks are compared. If a bit changes in memory after that, the sums show it to
     // the reader.

@@ -3,7 +3,7 @@
 use super::SliceStore;
 use super::direct;
 use super::error::SliceError;
-use super::files::drop_pages;
+use super::files::{drop_pages, read_up_to};
 use super::location::Location;
 use super::read::read_record;
 use super::record::{self, HEADER_MAX};
@@ -88,7 +88,7 @@ impl SliceStore {
         let read = self.files.get(location.segment).and_then(|file| {
             // The bytes have to come from the disk, and not from memory.
             drop_pages(&file, location.offset(), HEADER_MAX as u64 + record::room(location.len));
-            read_record(&file, id, location, 0, location.len)
+            read_record(read_up_to, &file, id, location, 0, location.len)
         });
         matches!(read, Ok(Ok(_))) || self.location(id) != Some(location)
     }

@@ -431,6 +431,22 @@ fn a_long_slice_is_cached_if_its_writer_wants_that_or_from_its_second_read_on() 
 }
 
 #[test]
+fn a_cached_read_leaves_first_reads_and_damage_to_an_ordinary_one() {
+    let dir = on_a_disk();
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, LONG), Cache::Bypass).unwrap();
+    let path = segment(dir.path(), 1);
+    // The kernel may drop any page at any time.
+    let cached = || (0..3).find_map(|_| fs::read(&path).map(|_| store.get_cached(id(1), 0, LONG as u32)).unwrap());
+    assert!(cached().is_none());
+    whole(&store, id(1)).unwrap();
+    let can_tell = read_cached(&File::open(&path).unwrap(), 1, SMALL).is_ok();
+    assert!(cached() == can_tell.then(|| summed(1, LONG)));
+    flip(&path, 9_000);
+    assert!(cached().is_none() && store.is_good(id(1)));
+}
+
+#[test]
 fn direct_and_cached_records_of_many_threads_do_not_disturb_each_other() {
     let dir = on_a_disk();
     let (store, _) = SliceStore::open_with_segments_of(dir.path(), 16 * SMALL).unwrap();

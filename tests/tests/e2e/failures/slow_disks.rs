@@ -65,6 +65,29 @@ fn data_that_a_nodes_own_disk_does_not_give_is_read_from_others() {
     eventually("a deep check finds nothing", Duration::from_secs(30), || cluster.deep_check(&[]).ok());
 }
 
+/// Starts `baton up` with two mounts. These disks cannot hold the nodes' sockets, so only the nodes' folders are on them.
+fn up_on(disks: [&HangingDisk; 3]) -> Up {
+    let data = folder("data");
+    for (node, disk) in (1..).zip(disks) {
+        sh(&data, &format!("mkdir {0}/{node} && ln -s {0}/{node} node-{node}", disk.path().display()));
+    }
+    Up::start(&data, 2)
+}
+
+#[test]
+fn baton_up_reads_from_other_nodes_whichever_disk_hangs() {
+    let _turn = heavy_turn();
+    let disks = [(); 3].map(|()| HangingDisk::new());
+    let up = up_on(disks.each_ref());
+    for (of, disk) in (0..).zip(&disks) {
+        let name = format!("file-{of}");
+        std::fs::write(up.dir(0).join(&name), contents(of, SIZE)).unwrap();
+        sh(up.dir(0), &format!("sync {name}"));
+        let _held = disk.hold();
+        read_within(Duration::from_secs(20), &up.dir(1).join(name), of);
+    }
+}
+
 /// In `baton up`, the leader's thread gives a mount the layout of a file, and the mount reads the slices next.
 #[test]
 fn a_read_that_hangs_in_baton_up_does_not_hold_up_the_leader() {
@@ -74,10 +97,8 @@ fn a_read_that_hangs_in_baton_up_does_not_hold_up_the_leader() {
 }
 
 fn leader_stays_while_a_read_hangs() -> bool {
-    let (disk, data) = (HangingDisk::new(), folder("data"));
-    // That disk cannot hold the nodes' sockets, so only their folders are on it.
-    sh(&data, &format!("for n in 1 2 3; do mkdir {0}/$n && ln -s {0}/$n node-$n; done", disk.path().display()));
-    let up = Up::start(&data, 2);
+    let disk = HangingDisk::new();
+    let up = up_on([&disk; 3]);
     std::fs::write(up.dir(0).join("file"), contents(0, SIZE)).unwrap();
     sh(up.dir(0), "sync file && mkdir load");
     // Only the node's thread gives the copies that let the kernel cache a file, and only for a file that is quiet.
