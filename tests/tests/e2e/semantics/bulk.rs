@@ -273,28 +273,40 @@ fn await_few_questions(address: &str, most: u64, program: impl Fn(&Mount)) -> Mo
     })
 }
 
-/// Reads 240 of 300 files in the order of their making and of their names, and then all after a change of the next ones.
 #[test]
 fn photos_are_fetched_ahead_and_show_later_changes() {
+    read_in_both_orders(100);
+}
+
+#[test]
+fn short_files_are_fetched_ahead_and_show_later_changes() {
+    read_in_both_orders(4);
+}
+
+/// Reads 240 of 300 files in the order of their making and of their names, and then all after a change of the next ones.
+fn read_in_both_orders(kib: u32) {
     let cluster = Cluster::start();
-    let place = Place::new(&cluster, "photos");
+    let place = Place::new(&cluster, "files");
     // Files with neighbouring names are made far apart, whatever order the local folder has.
     let shuffled = "for n in $(seq 0 299); do echo x$((100 + n * 19 % 300)); done";
-    place.sh("head -c 30000K /dev/urandom | split -a 3 --numeric-suffixes=100 -b 100K");
+    place.sh(&format!("head -c {}K /dev/urandom | split -a 3 --numeric-suffixes=100 -b {kib}K", 300 * kib));
     place.sh(&format!("baton put $({shuffled}) $T"));
     let writer = mount(&cluster.addresses(), "op");
     for order in ["ls -i | sort -n | grep -o 'x.*'", "ls"] {
-        let names = sh(&writer.path("photos"), order);
+        let names = sh(&writer.path("files"), order);
         let names = Vec::from_iter(names.lines());
-        let read = format!("ls -l > /dev/null; cat {} | cksum", names[..240].join(" "));
+        let read = format!("cat {} | cksum", names[..240].join(" "));
         let sum = place.sh(&read);
-        let reader = await_few_questions(cluster.address(cluster.leader()), 40, |reader| {
-            assert_eq!(sh(&reader.path("photos"), &read), sum);
+        let readers = [format!("ls -l > /dev/null; {read}"), read].map(|line| {
+            await_few_questions(cluster.address(cluster.leader()), 40, |reader| {
+                assert_eq!(sh(&reader.path("files"), &line), sum);
+            })
         });
         let next = names[240..245].join(" ");
         let change = format!("for f in {next}; do echo {next} | dd of=$f conv=notrunc status=none; done");
-        sh(&writer.path("photos"), &change);
-        assert_eq!(sh(&reader.path("photos"), "cat x* | cksum"), place.sh(&format!("{change}; cat x* | cksum")));
+        sh(&writer.path("files"), &change);
+        let changed = place.sh(&format!("{change}; cat x* | cksum"));
+        readers.iter().for_each(|reader| assert_eq!(sh(&reader.path("files"), "cat x* | cksum"), changed));
     }
 }
 
