@@ -33,13 +33,13 @@ pub struct Scrubbed {
 
 impl SliceStore {
     /// Reads slices from the disk, in their order there, until about `budget` bytes were read. Reads at least one
-    /// slice. Each call searches the whole index once for each segment that it reads, so `budget` should be some
-    /// megabytes.
+    /// slice.
     pub fn scrub(&self, from: ScrubPosition, budget: u64) -> Result<Scrubbed, SliceError> {
         let mut scrubbed = Scrubbed::default();
-        let last = from.last.or_else(|| unpoisoned(self.index.read()).values().map(|location| location.segment).max());
+        let last = from.last.or_else(|| unpoisoned(self.index.read()).last_segment());
+        let segment_from = |at: ScrubPosition| unpoisoned(self.index.read()).segment_from(at.segment, at.offset);
         let mut next = from;
-        while let Some((segment, locations)) = self.segment_from(next).filter(|(segment, _)| Some(*segment) <= last) {
+        while let Some((segment, locations)) = segment_from(next).filter(|(segment, _)| Some(*segment) <= last) {
             for (id, location) in locations {
                 if scrubbed.slices > 0 && scrubbed.bytes >= budget {
                     scrubbed.next = Some(ScrubPosition { segment, offset: location.offset(), last });
@@ -66,18 +66,6 @@ impl SliceStore {
             offset: location.offset(),
             last: None,
         })
-    }
-
-    /// Returns the first segment that has slices at or after `from`, and these slices in order.
-    fn segment_from(&self, from: ScrubPosition) -> Option<(u32, Vec<(SliceId, Location)>)> {
-        let index = unpoisoned(self.index.read());
-        let is_left = |location: &Location| (location.segment, location.offset()) >= (from.segment, from.offset);
-        let segment = index.values().filter(|location| is_left(location)).map(|location| location.segment).min()?;
-        let here = index.iter().filter(|(_, location)| location.segment == segment && is_left(location));
-        let mut locations: Vec<_> = here.map(|(id, location)| (*id, *location)).collect();
-        drop(index);
-        locations.sort_by_key(|(_, location)| location.page);
-        Some((segment, locations))
     }
 
     /// Whether a slice can be read back whole. A read error counts as damage.
