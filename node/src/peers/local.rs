@@ -1,6 +1,6 @@
 //! Connects nodes that run in one process. Messages move from one queue to another, and slices are shared buffers.
 
-use super::{Later, Peers};
+use super::{Later, Peers, SNAPSHOT_PARTS_MAX};
 use crate::disk::{OwnSlices, StateSlot};
 use crate::events::{Event, Events};
 use crate::storage::Cache;
@@ -12,7 +12,7 @@ use baton_core::protocol::ToPeer;
 use baton_core::types::{Members, NodeId, SliceId};
 use baton_proto::Summed;
 use std::collections::BTreeMap;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, RwLock};
 
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl Peers for LocalPeers {
     }
 
     fn snapshot(&self, from: NodeId) -> Receiver<Result<Part, String>> {
-        let (tell, told) = channel();
+        let (tell, told) = sync_channel(SNAPSHOT_PARTS_MAX);
         let node = self.net.get(from);
         self.bulk.spawn_blocking(move || {
             let Some(node) = node else {

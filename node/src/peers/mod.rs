@@ -20,6 +20,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
+/// The most parts of a snapshot that wait in memory. The sender reads faster than the receiver writes.
+const SNAPSHOT_PARTS_MAX: usize = 8;
+
 pub(crate) type Later<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 pub(crate) trait Peers: Send + Sync {

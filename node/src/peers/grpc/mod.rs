@@ -10,7 +10,7 @@ mod way;
 
 use super::addresses::PeerAddresses;
 use super::identity::Identity;
-use super::{Later, Peers};
+use super::{Later, Peers, SNAPSHOT_PARTS_MAX};
 use crate::events::Events;
 use crate::storage::state::snapshot::Part;
 use crate::unpoisoned::unpoisoned;
@@ -111,7 +111,7 @@ impl Peers for GrpcPeers {
     }
 
     fn snapshot(&self, from: NodeId) -> Receiver<Result<Part, String>> {
-        let (tell, told) = sync_channel(8);
+        let (tell, told) = sync_channel(SNAPSHOT_PARTS_MAX);
         let channel = self.bulk_to(from);
         let request = SnapshotRequest {
             cluster: self.identity.cluster().unwrap_or(ClusterId(1)),
