@@ -139,7 +139,7 @@ impl SliceStore {
 
     /// Returns `len` bytes of a slice, from `at` on.
     pub fn get(&self, id: SliceId, at: u32, len: u32) -> Result<Summed, SliceError> {
-        let location = self.location_with(id, at, len)?;
+        let location = self.locate_range(id, at, len)?;
         if direct::can_read(location, len)
             && unpoisoned(self.recent.lock()).note(id)
             && let Some(whole) = direct::read(&self.files.path(location.segment), id, location, &self.buffers)
@@ -160,9 +160,9 @@ impl SliceStore {
         }
     }
 
-    /// Returns the bytes of [`get`](Self::get) if the page cache has them, and does not wait for the disk.
+    /// Returns the same bytes as [`get`](Self::get) if the page cache has them, and does not wait for the disk.
     pub fn get_cached(&self, id: SliceId, at: u32, len: u32) -> Option<Summed> {
-        let location = self.location_with(id, at, len).ok()?;
+        let location = self.locate_range(id, at, len).ok()?;
         // Even a failed attempt fills the page cache, which a first read must not do.
         if direct::can_read(location, len) && !unpoisoned(self.recent.lock()).renew(id) {
             return None;
@@ -223,7 +223,7 @@ impl SliceStore {
     }
 
     /// Returns the location of a slice that has this range.
-    fn location_with(&self, id: SliceId, at: u32, len: u32) -> Result<Location, SliceError> {
+    fn locate_range(&self, id: SliceId, at: u32, len: u32) -> Result<Location, SliceError> {
         let location = self.location(id).ok_or(SliceError::Missing { id })?;
         if at.checked_add(len).is_none_or(|end| end > location.len) {
             return Err(SliceError::OutOfRange { id, at, len, has: location.len });

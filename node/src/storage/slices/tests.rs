@@ -431,7 +431,7 @@ fn a_long_slice_is_cached_if_its_writer_wants_that_or_from_its_second_read_on() 
 }
 
 #[test]
-fn a_cached_read_leaves_first_reads_and_damage_to_an_ordinary_one() {
+fn a_cached_read_declines_a_first_read_a_miss_and_damage() {
     let dir = on_a_disk();
     let (store, _) = open(dir.path());
     store.put(id(1), &summed(1, LONG), Cache::Bypass).unwrap();
@@ -440,8 +440,14 @@ fn a_cached_read_leaves_first_reads_and_damage_to_an_ordinary_one() {
     let cached = || (0..3).find_map(|_| fs::read(&path).map(|_| store.get_cached(id(1), 0, LONG as u32)).unwrap());
     assert!(cached().is_none());
     whole(&store, id(1)).unwrap();
-    let can_tell = read_cached(&File::open(&path).unwrap(), 1, SMALL).is_ok();
+    let file = File::open(&path).unwrap();
+    let can_tell = read_cached(&file, 1, SMALL).is_ok();
     assert!(cached() == can_tell.then(|| summed(1, LONG)));
+    // A miss starts a read, which may end before the kernel looks again.
+    assert!((0..20).any(|_| {
+        files::drop_pages(&file, 0, SMALL);
+        store.get_cached(id(1), 0, LONG as u32).is_none()
+    }));
     flip(&path, 9_000);
     assert!(cached().is_none() && store.is_good(id(1)));
 }
