@@ -55,10 +55,10 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
     for damaged in &report.damaged {
         tracing::error!("slices on this disk are damaged ({damaged:?}); this node fetches them again from the others");
     }
-    if !report.cut.is_empty() {
-        let slices = &report.cut;
+    if !report.cut.is_empty() || report.cut_without_header > 0 {
         tracing::warn!(
-            ?slices,
+            slices = ?report.cut,
+            bytes_without_header = report.cut_without_header,
             "dropped slices that were torn by a crash, or damaged; this node fetches again those that files still need"
         );
     }

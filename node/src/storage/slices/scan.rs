@@ -31,6 +31,8 @@ pub struct OpenReport {
     /// Slices that were removed from the newest segment, because their data was torn. If there was no crash before this
     /// start, the disk has damaged them.
     pub cut: Vec<SliceId>,
+    /// The bytes that were removed from the newest segment, because their headers were torn or damaged.
+    pub cut_without_header: u64,
     /// Ranges without the headers that should be there. The ids of the slices in these ranges are not known.
     pub damaged: Vec<DamagedRange>,
 }
@@ -114,9 +116,9 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
     // The unreadable ranges count as one record that is never deleted.
     live += u32::from(walked.has_unreadable);
     if newest && !walked.has_unreadable {
-        // Bytes between or after records were never acknowledged, and are replaced with zeros, so that they do not look
-        // like damage later.
+        // Bytes between or after records are probably torn. They become zeros, so that they do not look like damage later.
         for (offset, len) in walked.damaged {
+            found.report.cut_without_header += len;
             punch(&file, offset, len)?;
         }
         file.set_len(end)?;

@@ -335,6 +335,19 @@ fn a_damaged_header_in_an_older_segment_costs_one_slice_and_is_told() {
 }
 
 #[test]
+fn a_damaged_header_in_the_newest_segment_is_reported_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    (0..2).for_each(|number| store.put(id(number), &summed(number, 50_000), Cache::Bypass).unwrap());
+    drop(store);
+    flip(&segment(dir.path(), 1), 20);
+    for bytes in [record::room(50_000), 0] {
+        let (store, report) = open(dir.path());
+        assert_eq!((store.ids(), report.cut_without_header), (vec![id(1)], bytes));
+    }
+}
+
+#[test]
 fn a_tail_torn_anywhere_is_cut_and_written_over() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
