@@ -79,10 +79,13 @@ pub(super) async fn find_better(
     known: &Known,
     me: &Credentials,
 ) -> String {
-    if moves == Moves::AtOnce
-        && let Some(better) = better_than_follower(channel.clone(), address, me).await
-    {
-        return better;
+    if let Some(status) = status_of(channel.clone()).await {
+        known.learn(&status);
+        if moves == Moves::AtOnce
+            && let Some(better) = better_than_follower(&status, channel.clone(), address, me).await
+        {
+            return better;
+        }
     }
     let mut led: Option<Option<u64>> = None;
     let mut looks = 0_u64;
@@ -134,10 +137,14 @@ async fn one_with_a_leader(addresses: impl Iterator<Item = String>, but: u64, me
 }
 
 /// Returns a better node if this one is a follower. To leave the leader, a link needs more measurements of its distance.
-async fn better_than_follower(channel: Channel, address: &str, me: &Credentials) -> Option<String> {
-    let status = status_of(channel.clone()).await?;
+async fn better_than_follower(
+    status: &v1::StatusReply,
+    channel: Channel,
+    address: &str,
+    me: &Credentials,
+) -> Option<String> {
     status.leader.filter(|leader| *leader != status.node)?;
-    better_than(&status, way_to(channel).await?, address, me).await
+    better_than(status, way_to(channel).await?, address, me).await
 }
 
 async fn better_than(status: &v1::StatusReply, here: Duration, address: &str, me: &Credentials) -> Option<String> {

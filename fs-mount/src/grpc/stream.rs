@@ -19,7 +19,9 @@ use tonic::{Code, Status};
 
 /// The time for a node to open a stream. The kernel of a frozen node still accepts connections.
 const OPEN_PATIENCE: Duration = Duration::from_secs(1);
+/// The shortest pause after an address has failed.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
+/// The pauses grow until a round through all addresses takes this long.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The mount's end of the present stream.
@@ -132,7 +134,7 @@ impl Connector {
                         tracing::warn!("no node can be reached at {all} ({why}); still trying");
                     }
                     tokio::time::sleep(backoff).await;
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    backoff = (backoff * 2).min(BACKOFF_MAX / known.len() as u32).max(BACKOFF_MIN);
                 }
             }
             left = Some(address);

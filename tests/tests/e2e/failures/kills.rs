@@ -184,6 +184,22 @@ fn a_killed_follower_is_left_by_its_mounts_and_rebuilt_from_nothing() {
 }
 
 #[test]
+fn a_new_mount_outlives_the_only_node_that_it_was_given() {
+    let mut cluster = Cluster::start();
+    let leader = cluster.leader();
+    let mount = Mount::start_with(cluster.address(leader), &["-o", "soft,timeout=30"]);
+    cluster.kill(leader);
+    sh(mount.dir(), "echo after > file; sync file");
+}
+
+#[test]
+fn dead_addresses_do_not_cost_a_mount_a_second_each() {
+    let cluster = Cluster::start();
+    let dead = String::from_iter((1..=30).map(|host| format!("127.0.0.{host}:1,")));
+    Mount::begin(&(dead + &cluster.addresses())).process().wait_for_line("ready", Duration::from_secs(20));
+}
+
+#[test]
 fn a_killed_mount_ends_after_its_lease_and_what_it_held_open_is_reaped() {
     let cluster = Cluster::start();
     let (a, b) = (cluster.mount(), cluster.mount());
