@@ -4,6 +4,10 @@ use super::procfs::{field, status_field, status_of};
 use baton_core::limits::GROUPS_MAX;
 use baton_core::mount::Thread;
 use baton_core::types::Cred;
+use rustix::process::Signal;
+
+/// SIGCHLD in a set of signals. It goes to the child's parent thread, while other signals prefer the main thread.
+const CHILD: u64 = 1 << (Signal::CHILD.as_raw() - 1);
 
 /// The process that made a request, as the request names it; `pid` is the number of the thread that asks. The request
 /// does not name the process's supplementary groups: [`groups_of`] looks them up for the few answers that depend on
@@ -53,13 +57,13 @@ fn groups_in(status: &[u8]) -> Option<Vec<u32>> {
 pub fn is_signalled(pid: u32) -> bool {
     let Some(status) = status_of(pid) else { return false };
     let Some(main) = field(&status, "Tgid:").and_then(|main| main.parse().ok()) else { return false };
+    // Another thread blocks a signal while it handles it, so the signal has to be still pending afterwards.
+    let its_own = || Some(left_by_the_others(pid)? & signals(&status_of(pid)?, "ShdPnd:"));
     if main == pid {
-        return signalled_in(&status, || u64::MAX);
+        return signalled_in(&status, || !CHILD | its_own().unwrap_or(0));
     }
     // The main thread takes a signal that stops the process, and the kernel then asks all others to stop too.
     let stops = status_field(main, "State:").is_some_and(|state| state.starts_with('T'));
-    // Another thread blocks a signal while it handles it, so the signal has to be still pending afterwards.
-    let its_own = || Some(blocked_by_the_others(pid)? & signals(&status_of(pid)?, "ShdPnd:"));
     stops || signalled_in(&status, || its_own().unwrap_or(0))
 }
 
@@ -71,16 +75,19 @@ fn signalled_in(status: &[u8], its_own: impl FnOnce() -> u64) -> bool {
     pending("SigPnd:") != 0 || pending("ShdPnd:") != 0 && pending("ShdPnd:") & its_own() != 0
 }
 
-/// Returns the signals that all other threads of a thread's process block.
-fn blocked_by_the_others(pid: u32) -> Option<u64> {
-    let mut blocked = u64::MAX;
+/// Returns the signals that no other thread of a thread's process is going to take.
+fn left_by_the_others(pid: u32) -> Option<u64> {
+    let mut left = u64::MAX;
     for thread in std::fs::read_dir(format!("/proc/{pid}/task")).ok()? {
         let other = thread.ok()?.file_name().to_str()?.parse().ok()?;
         if other != pid {
-            blocked &= signals(&status_of(other)?, "SigBlk:");
+            let status = status_of(other)?;
+            // SIGCHLD would have woken a thread in this state.
+            let sleeps = field(&status, "State:")?.starts_with('S');
+            left &= signals(&status, "SigBlk:") | if sleeps { CHILD } else { 0 };
         }
     }
-    Some(blocked)
+    Some(left)
 }
 
 fn signals(status: &[u8], name: &str) -> u64 {

@@ -214,6 +214,31 @@ select.select(wakeups[:1], [], [])
 }
 
 #[test]
+fn the_main_threads_wait_is_interrupted_by_the_end_of_its_own_child_only() {
+    const SCRIPT: &str = r#"
+import ctypes, fcntl, signal, subprocess, threading
+flock = ctypes.CDLL(None, use_errno=True).flock
+def wait(has_child):
+    file = open("f")
+    if has_child:
+        waits = f"while grep -qv -e answer -e fuse -e ^0 /proc/{threading.get_native_id()}/wchan; do sleep 0.1; done"
+        subprocess.Popen(["sh", "-c", waits], cwd="/")
+    return flock(file.fileno(), fcntl.LOCK_SH) and ctypes.get_errno()
+signal.signal(signal.SIGCHLD, lambda *_: None)
+held = open("f", "w")
+fcntl.flock(held, fcntl.LOCK_EX)
+threading.Thread(target=threading.Event().wait, daemon=True).start()
+print(wait(True))
+threading.Thread(target=wait, args=[True]).start()
+threading.Timer(2, fcntl.flock, [held, fcntl.LOCK_UN]).start()
+print(wait(False))
+"#;
+    let Some(_python) = program("python3") else { return };
+    let cluster = Cluster::start();
+    assert_eq!(sh(cluster.mount().dir(), &format!("python3 -c '{SCRIPT}'")), "4\n0\n", "EINTR, and then the lock");
+}
+
+#[test]
 fn a_program_that_slept_through_the_loss_of_its_lock_does_not_write_under_it() {
     let cluster = Cluster::start();
     let (mut a, b) = two(&cluster);
