@@ -31,6 +31,7 @@ use baton_core::meta::ops::{Lookup, LookupName, WriteAt};
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::mount::{Call, Done};
 use baton_core::types::{Errno, Ino, Kind};
+use rustix::io::Errno as OsError;
 use shown::Shown;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -237,5 +238,16 @@ fn is_final(error: &io::Error) -> bool {
             tracing::warn!(%error, "the kernel may go by the old mode, owner or size of a busy file. This is logged only once");
         }),
     }
-    true
+    !matches!(OsError::from_io_error(error), Some(OsError::MFILE | OsError::NFILE | OsError::NOMEM))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refresh_that_lacks_descriptors_or_memory_is_tried_again() {
+        let errors = [OsError::MFILE, OsError::NFILE, OsError::NOMEM, OsError::PERM];
+        assert_eq!(errors.map(|error| is_final(&error.into())), [false, false, false, true]);
+    }
 }
