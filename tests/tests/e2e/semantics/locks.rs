@@ -221,7 +221,7 @@ flock = ctypes.CDLL(None, use_errno=True).flock
 def wait(has_child):
     file = open("f")
     if has_child:
-        waits = f"while grep -qv -e answer -e fuse -e ^0 /proc/{threading.get_native_id()}/wchan; do sleep 0.1; done"
+        waits = f"while grep -qv -e answer -e fuse /proc/{threading.get_native_id()}/wchan; do sleep 0.1; done"
         subprocess.Popen(["sh", "-c", waits], cwd="/")
     return flock(file.fileno(), fcntl.LOCK_SH) and ctypes.get_errno()
 signal.signal(signal.SIGCHLD, lambda *_: None)
