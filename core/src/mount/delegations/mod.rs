@@ -17,6 +17,7 @@
 //! * records are used only while the lease lasts. If it ends, everything is returned;
 //! * one command at a time pins an object, and nothing else uses or returns the object meanwhile.
 
+mod budget;
 mod habits;
 mod handover;
 mod lease;
@@ -41,6 +42,7 @@ use crate::meta::ops::{Delegate, DelegateLarge, Forward, Replay, Reserve};
 use crate::meta::{Answer, Inode, Key, Memory, Op, Query, Step, Txn, Value, delegation};
 use crate::session::Reply;
 use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Stamp, Version};
+use budget::Budget;
 use habits::Habits;
 use handover::Handover;
 use lease::Lease;
@@ -69,6 +71,7 @@ pub(super) struct Delegations {
     pub(super) handover: Handover,
     habits: Habits,
     series: Series,
+    budget: Budget,
     /// The reserved inode numbers that were not used yet, and the time from which more may be asked for.
     numbers: VecDeque<Range<u64>>,
     reserves_from: u64,
@@ -171,7 +174,9 @@ impl Delegations {
 
     /// Keeps the records of a change that the mount has made ahead.
     pub(super) fn changed(&mut self, replay: &Replay, records: BTreeMap<Key, Option<Value>>, used: &[Ino], now: u64) {
-        self.count_in_series(&replay.op, used, now);
+        if self.count_in_series(&replay.op, used, now) || matches!(*replay.op, Op::Rmdir(_)) {
+            self.budget.repay();
+        }
         self.use_number(replay.made);
         self.records.keep_predicted(&replay.op, records, now);
         self.has_made(replay.made, now);

@@ -7,7 +7,7 @@
 //!                --> if the sweep has removed a directory from a: the other directories in a, with their contents
 //! ```
 //! The next request goes out while the program is still busy with the last one. A [series](super::series) takes only
-//! files of the current directory.
+//! files of the current directory. Both stop guessing when their [budget](super::budget) is spent.
 //!
 //! Invariant: a request takes no more objects from other directories than the sweep has removed so far.
 
@@ -34,13 +34,14 @@ impl Delegations {
     pub(crate) fn ask_for(&mut self, op: &Op, used: &[Ino], copies: &Copies, now: u64) -> Option<Op> {
         let file = op.changes_bytes_of().and_then(|file| copies.cache.inode(file));
         let makes_hole = file.is_some_and(|file| makes_first_hole(op, file));
-        let edited = self.reached_by_series(op, used, copies, now);
+        let may_guess = self.budget.allows_guess(now);
+        let edited = self.reached_by_series(op, used, copies, now).filter(|_| may_guess);
         let subject = match op {
             Op::Write(Write { ino, data: WriteData::Inline(_), .. }) => *ino,
             Op::SetAttr(set) if makes_hole || edited.is_some() => set.ino,
             op => op.names().last()?.0,
         };
-        let is_in_a_sweep = self.habits.is_in_a_sweep(op, now);
+        let is_in_a_sweep = may_guess && self.habits.is_in_a_sweep(op, now);
         let sweeps_files = is_in_a_sweep && !matches!(op, Op::Rmdir(_));
         if subject == Ino::ROOT
             || !self.may_grow(now)
@@ -70,20 +71,20 @@ impl Delegations {
         } else if let Some((dir, file)) = edited {
             inos.extend(self.edited_next(op, dir, file, copies, now));
         }
-        self.request(inos, now)
+        self.request(inos, used, now)
     }
 
     /// Returns the next request of a sweep if that has used half of the last one, so that the program need not wait.
     pub(crate) fn ask_ahead_of(&mut self, op: &Op, copies: &Copies, now: u64) -> Option<Op> {
         let is_due = self.habits.is_in_a_sweep(op, now) && self.habits.runs_low() && self.may_grow(now);
-        self.request(is_due.then(|| self.swept_next(op, DELEGATED_AT_ONCE, copies))?, now)
+        let inos = (is_due && self.budget.allows_guess(now)).then(|| self.swept_next(op, DELEGATED_AT_ONCE, copies))?;
+        self.request(inos, &[], now)
     }
 
-    /// Notes a change, which may belong to a series.
-    pub(super) fn count_in_series(&mut self, op: &Op, used: &[Ino], now: u64) {
-        if let Some(file) = edited_by(op, used).find(|file| !self.records.is_new(*file)) {
-            self.series.count(file, now);
-        }
+    /// Notes a change, which may belong to a series. Returns whether it has reached a further existing file.
+    pub(super) fn count_in_series(&mut self, op: &Op, used: &[Ino], now: u64) -> bool {
+        let file = edited_by(op, used).find(|file| !self.records.is_new(*file));
+        file.is_some_and(|file| self.series.count(file, now))
     }
 
     /// Returns the directory and the file that a series has reached with this operation, if a delegation would help.
@@ -104,10 +105,14 @@ impl Delegations {
         self.series.take(dir, inos)
     }
 
-    fn request(&mut self, mut inos: Vec<Ino>, now: u64) -> Option<Op> {
+    /// Returns the command that asks for these objects. All but the `used` ones are guesses.
+    fn request(&mut self, mut inos: Vec<Ino>, used: &[Ino], now: u64) -> Option<Op> {
         let mut seen = BTreeSet::new();
         inos.retain(|ino| self.is_wanted(*ino, now) && seen.insert(*ino));
         inos.truncate(DELEGATED_AT_ONCE);
+        if inos.iter().any(|ino| !used.contains(ino)) {
+            self.budget.spend(inos.len(), now);
+        }
         self.records.pinned.extend(&inos);
         self.habits.has_asked_for(inos.len());
         (!inos.is_empty()).then(|| Delegate { inos }.into())
@@ -197,4 +202,57 @@ fn suits_series(op: &Op, object: &Inode) -> bool {
 
 fn files_among(entries: &[Entry]) -> impl Iterator<Item = Ino> {
     entries.iter().filter(|entry| entry.kind != Kind::Directory).map(|entry| entry.ino)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::ops::Unlink;
+    use crate::meta::testing::{World, name};
+    use crate::meta::{Key, Value};
+    use crate::mount::Durable;
+    use crate::mount::delegations::Outcome;
+    use crate::types::{Cookie, Cred};
+
+    const DIR: Ino = Ino(2);
+    const FILES: u64 = 30_000;
+
+    /// Removes these files from a held directory, a thousand in a second. Returns the sizes of the requests.
+    fn requests_for(files: impl Iterator<Item = u64>) -> Vec<usize> {
+        let (mut holder, copies) =
+            (Delegations { durable: Durable::Fsync, ..Delegations::default() }, Copies::default());
+        let world = World::with_files(1);
+        let record = |ino, inode| [(Key::Inode(ino), Some(Value::Inode(inode)))];
+        holder.lease.until = u64::MAX;
+        holder.records.keep(record(DIR, Inode { size: FILES, ..world.inode(Ino::ROOT) }), 0);
+        for file in 0..FILES {
+            let entry = Entry { ino: Ino(9 + file), kind: Kind::File, cookie: Cookie(9 + FILES - file) };
+            holder.records.keep_name(DIR, name(&file.to_string()), Some(entry));
+        }
+        let mut sizes = Vec::new();
+        for (file, now) in files.zip((1_000..).step_by(1_000)) {
+            let (op, used) = (Unlink { dir: DIR, name: name(&file.to_string()) }.into(), [DIR, Ino(9 + file)]);
+            if !holder.records.holds(used[1])
+                && let Some(request) = holder.ask_for(&op, &used, &copies, now)
+            {
+                let inos = request.delegates().unwrap();
+                inos.iter().for_each(|ino| {
+                    holder.records.keep(record(*ino, Inode { parent: DIR, ..world.inode(Ino(2)) }), now)
+                });
+                holder.unpin(&request, now);
+                sizes.push(inos.len());
+            }
+            match holder.predict((None, &Cred::ROOT), &op, &Default::default(), now) {
+                Outcome::Change(change) => holder.changed(&change.replay, change.records, &used, now),
+                _ => holder.habits.count(&op, now),
+            }
+        }
+        sizes
+    }
+
+    #[test]
+    fn a_sweep_takes_all_files_only_if_it_removes_those_that_it_has_taken() {
+        assert_eq!(requests_for(0..FILES).len(), 30);
+        assert_eq!(requests_for((0..8).chain((8..FILES).step_by(1_100))).len(), 16);
+    }
 }

@@ -27,19 +27,20 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// Notes the change of an existing file.
-    pub(super) fn count(&mut self, file: Ino, now: u64) {
+    /// Notes the change of an existing file. Returns whether it is the file's first one in this series.
+    pub(super) fn count(&mut self, file: Ino, now: u64) -> bool {
         if now >= self.until {
             *self = Series::default();
         }
         if self.changed.contains(&file) {
-            return;
+            return false;
         }
         if self.changed.len() == CHANGED_MAX {
             self.changed.pop_first();
         }
         self.changed.insert(file);
         (self.credit, self.until) = (DELEGATED_AT_ONCE.min(self.credit + CREDIT_FOR_A_FILE), now + PAUSE_US);
+        true
     }
 
     pub(super) fn is_under_way(&self, now: u64) -> bool {
@@ -66,7 +67,7 @@ mod tests {
     #[test]
     fn a_series_needs_different_files_without_a_pause() {
         let mut series = Series::default();
-        (0..100).for_each(|change| series.count(Ino(change % 7), 0));
+        (0..100).for_each(|change| _ = series.count(Ino(change % 7), 0));
         assert!(!series.is_under_way(0));
         series.count(Ino(7), 0);
         series.count(Ino(0), PAUSE_US - 1);
@@ -78,11 +79,11 @@ mod tests {
     #[test]
     fn a_series_takes_few_files_for_each_one_that_it_has_changed() {
         let (mut series, files) = (Series::default(), |numbers: std::ops::Range<u64>| Vec::from_iter(numbers.map(Ino)));
-        files(0..8).into_iter().for_each(|file| series.count(file, 0));
+        files(0..8).into_iter().for_each(|file| _ = series.count(file, 0));
         assert_eq!(series.take(Ino::ROOT, files(0..1_000)), files(8..40));
         series.count(Ino(500), 0);
         assert_eq!(series.take(Ino::ROOT, files(500..1_000)), files(501..505));
-        files(100..200).into_iter().for_each(|file| series.count(file, 0));
+        files(100..200).into_iter().for_each(|file| _ = series.count(file, 0));
         assert_eq!(series.take(Ino(2), files(600..1_000)).len(), 32, "another directory");
     }
 }
