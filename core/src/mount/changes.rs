@@ -202,7 +202,7 @@ impl MountMachine {
 
     /// Goes on with everything that may have waited for a reply or for the kernel.
     pub(super) fn wake(&mut self) {
-        if self.delegations.count_leaving() <= FEW_LEAVING {
+        if self.delegations.count_leaving().max(self.kernel.count_leaving()) <= FEW_LEAVING {
             self.return_delegations();
         }
         self.retry_parked();

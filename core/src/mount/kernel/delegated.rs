@@ -137,6 +137,10 @@ impl Kernel {
         })
     }
 
+    pub(crate) fn count_leaving(&self) -> usize {
+        self.leaving.len()
+    }
+
     pub(crate) fn is_leaving(&self, object: &Object) -> bool {
         self.leaving.contains_key(object)
     }
