@@ -250,8 +250,8 @@ impl MountMachine {
     }
 
     fn cover(&mut self, object: Object, record: Option<Record>) {
-        let renews_record = record.is_some() && self.copies.cache.holds(&object);
-        if renews_record || self.delegations.covers(object.ino()) && !self.kernel.is_leaving(&object) {
+        let renews_record = || record.is_some() && self.copies.cache.holds(&object);
+        if self.delegations.covers(object.ino()) && !self.kernel.is_leaving(&object) || renews_record() {
             self.delegations.records.is_read(object.ino(), self.now);
             self.copies.take_own(object, record, self.now);
         }

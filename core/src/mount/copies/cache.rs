@@ -244,9 +244,9 @@ impl Cache {
     }
 
     pub(crate) fn insert(&mut self, object: Object, held: Held) {
-        self.remove(&object);
+        self.single_out(&object);
         self.bytes += held.weight(&object);
-        self.held.insert(object, held);
+        self.bytes -= self.held.insert(object.clone(), held).map_or(0, |old| old.weight(&object));
     }
 
     fn single_out(&mut self, object: &Object) {
