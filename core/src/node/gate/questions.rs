@@ -16,6 +16,8 @@ const _: () = assert!(QUESTIONS_BYTES_MAX / QUESTION_BYTES < WAITING_MAX, "one g
 /// of this node need. The next ones wait here, up to a number.
 const AT_LEADER_MAX: usize = 256;
 const BEHIND_MAX: usize = 4_096;
+/// The further places at the leader for renewals of the mount's lease. All other questions may wait for a silent holder.
+const RENEWALS_MAX: usize = 16;
 
 #[derive(Default)]
 pub(super) struct Questions {
@@ -58,6 +60,13 @@ struct Passing {
     at_leader: usize,
     /// Those that were not sent yet, by the mount's own ids.
     behind: VecDeque<(u64, Charged)>,
+}
+
+impl Passing {
+    fn has_room_for_next(&self) -> bool {
+        let is_renewal = self.behind.front().is_some_and(|(_, next)| matches!(next.query, Query::GetTerms(_)));
+        self.at_leader < AT_LEADER_MAX + if is_renewal { RENEWALS_MAX } else { 0 }
+    }
 }
 
 /// A mount's question, under the mount's own id, and when it was passed on.
@@ -108,14 +117,16 @@ impl Questions {
     /// Takes a question for the leader. It is sent when [`Self::next_of`] returns it.
     pub(super) fn pass_on(&mut self, conn: Conn, id: u64, question: Charged) {
         let passing = self.passing.entry(conn).or_default();
-        if passing.behind.len() < BEHIND_MAX {
-            passing.behind.push_back((id, question));
+        match question.query {
+            Query::GetTerms(_) => passing.behind.push_front((id, question)),
+            _ => passing.behind.push_back((id, question)),
         }
+        passing.behind.truncate(BEHIND_MAX);
     }
 
     /// Returns the next question of this mount that the leader may get now, with the question's id there.
     pub(super) fn next_of(&mut self, conn: Conn, now: u64) -> Option<(u64, Cred, Query)> {
-        let passing = self.passing.get_mut(&conn).filter(|passing| passing.at_leader < AT_LEADER_MAX)?;
+        let passing = self.passing.get_mut(&conn).filter(|passing| passing.has_room_for_next())?;
         let (id, Charged { cred, query, charge }) = passing.behind.pop_front()?;
         passing.at_leader += 1;
         let own = self.next;
@@ -164,7 +175,7 @@ impl Questions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::ops::GetAttr;
+    use crate::meta::ops::{GetAttr, GetTerms};
 
     const FLOOD: Conn = Conn(1);
     const ONE: Conn = Conn(2);
@@ -194,6 +205,19 @@ mod tests {
             at_leader.extend(sent(&mut questions, FLOOD, 0));
         }
         assert_eq!(answered, (0..1_000).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_few_renewals_pass_the_questions_that_wait() {
+        let mut questions = Questions::new(0);
+        ask(&mut questions, FLOOD, 0..1_000);
+        sent(&mut questions, FLOOD, 0);
+        let passed = (1_000..2_000).take_while(|id| {
+            let query = GetTerms {}.into();
+            questions.pass_on(FLOOD, *id, Charged { cred: Cred::ROOT, query, charge: Charge::default() });
+            matches!(questions.next_of(FLOOD, 0), Some((.., Query::GetTerms(_))))
+        });
+        assert_eq!(passed.count(), RENEWALS_MAX);
     }
 
     #[test]
