@@ -207,7 +207,7 @@ impl Gate {
         if waiting.awaits.as_ref().is_some_and(|last| self.copies.is_coming_back(last, by, now)) {
             return false;
         }
-        if self.single_out(&waiting.command.op, objects, here).is_err() {
+        if self.single_out(&waiting.command.op, objects, by, here).is_err() {
             out.stop("the state store cannot be read");
             return false;
         }
@@ -230,10 +230,10 @@ impl Gate {
     }
 
     /// Prepares the recall of those copies in a command's way that came with listings.
-    fn single_out(&mut self, op: &Op, objects: &[Object], here: &Here) -> Result<(), Fault> {
+    fn single_out(&mut self, op: &Op, objects: &[Object], by: Option<Conn>, here: &Here) -> Result<(), Fault> {
         let state = &*here.state.read();
         match op.delegates() {
-            Some(inos) => inos.iter().try_for_each(|ino| self.copies.single_out_all_of(*ino, state)),
+            Some(inos) => inos.iter().try_for_each(|ino| self.copies.single_out_all_of(*ino, by, state)),
             None => self.copies.single_out(objects, state),
         }
     }
@@ -298,8 +298,12 @@ impl Gate {
             return Vec::new();
         };
         self.admission.end(&objects);
-        let all_names = objects.iter().filter(|object| object.is_all_names());
-        all_names.for_each(|names| self.copies.changed_hands(names.ino()));
+        for ino in objects.iter().filter(|object| object.is_all_names()).map(Object::ino) {
+            self.copies.changed_hands(ino);
+            if here.state.holder(ino).is_none() {
+                self.copies.prune_later(ino);
+            }
+        }
         for ino in tokens {
             self.end_use(ino, here);
         }

@@ -145,11 +145,14 @@ impl Copies {
         }
     }
 
-    /// Notes that an object was delegated or returned. Its peace ends, because a holder's changes need no
-    /// recalls. Its holder may have deleted names of which it had copies.
+    /// Notes that an object was delegated or returned. Its peace ends, because a holder's changes need no recalls.
     pub(super) fn changed_hands(&mut self, ino: Ino) {
         Object::all_of(ino).iter().for_each(|all| _ = self.peace.remove(&quiet(&all.start)));
-        self.holders.values_mut().for_each(|holder| holder.listed.prune_later(ino));
+    }
+
+    /// Notes that a directory was returned. Its holder may have deleted names of which it had copies.
+    pub(super) fn prune_later(&mut self, dir: Ino) {
+        self.holders.values_mut().for_each(|holder| holder.listed.prune_later(dir));
     }
 
     /// Removes some of the notes about deleted names.
@@ -292,7 +295,7 @@ impl Copies {
 
     /// Gives ordinary notes to the listed copies of these objects. This has to precede [`Self::ask_back`].
     pub(super) fn single_out(&mut self, objects: &[Object], state: &impl Store) -> Result<(), Fault> {
-        self.note_singly(|holder| {
+        self.note_singly(|_, holder| {
             let mut listed = Vec::new();
             for object in objects {
                 if holder.listed.remove(object, state)? {
@@ -304,9 +307,10 @@ impl Copies {
     }
 
     /// Does the same for all objects of a file or directory, but for no more names than are recalled at once.
-    pub(super) fn single_out_all_of(&mut self, ino: Ino, state: &impl Store) -> Result<(), Fault> {
-        self.note_singly(|holder| {
-            if !holder.listed.has_any_of(ino) {
+    /// The mount `but` keeps its copies.
+    pub(super) fn single_out_all_of(&mut self, ino: Ino, but: Option<Conn>, state: &impl Store) -> Result<(), Fault> {
+        self.note_singly(|conn, holder| {
+            if Some(conn) == but || !holder.listed.has_any_of(ino) {
                 return Ok(Vec::new());
             }
             let [.., names] = Object::all_of(ino);
@@ -315,10 +319,13 @@ impl Copies {
         })
     }
 
-    fn note_singly(&mut self, mut take: impl FnMut(&mut Holder) -> Result<Vec<Object>, Fault>) -> Result<(), Fault> {
+    fn note_singly(
+        &mut self,
+        mut take: impl FnMut(Conn, &mut Holder) -> Result<Vec<Object>, Fault>,
+    ) -> Result<(), Fault> {
         let mut taken = Vec::new();
         for (conn, holder) in self.holders.iter_mut().filter(|(_, holder)| holder.listed.count > 0) {
-            taken.extend(take(holder)?.into_iter().map(|object| (*conn, object, holder.listed.since)));
+            taken.extend(take(*conn, holder)?.into_iter().map(|object| (*conn, object, holder.listed.since)));
         }
         taken.into_iter().for_each(|(conn, object, since)| _ = self.insert(conn, &object, since));
         Ok(())
@@ -355,7 +362,8 @@ impl Copies {
     /// Returns the objects of these files and directories of which other mounts have copies, but no more than are
     /// recalled at once.
     pub(super) fn given_to_others(&self, inos: &[Ino], than: Option<Conn>) -> Vec<Object> {
-        let listed = inos.iter().flat_map(|ino| self.noted(Some(*ino))).filter(|((_, conn), _)| Some(*conn) != than);
+        let given = inos.iter().filter(|ino| self.given_of.contains_key(ino));
+        let listed = given.flat_map(|ino| self.noted(Some(*ino))).filter(|((_, conn), _)| Some(*conn) != than);
         listed.take(RECALLED_AT_ONCE).map(|((object, _), _)| object.clone()).collect()
     }
 
@@ -393,8 +401,11 @@ impl Copies {
         now: u64,
     ) -> BTreeMap<Conn, Vec<Object>> {
         let mut asked: BTreeMap<Conn, Vec<Object>> = BTreeMap::new();
+        let has_departed = !self.gone.is_empty() || self.holders.values().any(|holder| holder.is_over(now));
         for object in objects {
-            self.forget_who_has_nothing(object, now);
+            if has_departed {
+                self.forget_who_has_nothing(object, now);
+            }
             for ((_, conn), given) in self.of.range_mut(all_of(object)) {
                 if !stays(object, *conn) {
                     let new = given.asked_back.is_none();

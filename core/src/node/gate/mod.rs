@@ -171,7 +171,7 @@ impl Gate {
 
     /// Recalls all copies of this file's or directory's objects from this node's mounts.
     fn recall_all_of(&mut self, ino: Ino, here: &Here, out: &mut Outbox) {
-        if self.copies.single_out_all_of(ino, &*here.state.read()).is_err() {
+        if self.copies.single_out_all_of(ino, None, &*here.state.read()).is_err() {
             return out.stop("the state store cannot be read");
         }
         let objects = self.copies.given_objects(ino);

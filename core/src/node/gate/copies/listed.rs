@@ -85,14 +85,18 @@ impl Listed {
         }
     }
 
-    /// Looks at `most` places of one directory, and removes those without a name.
-    pub(super) fn prune(&mut self, most: usize, state: &impl Store) -> Result<(), Fault> {
-        let Some((dir, from)) = self.to_prune.pop_first() else { return Ok(()) };
-        let places = self.places(dir, from, most);
-        self.to_prune.extend(places.get(most - 1).map(|last| (dir, Cookie(last.0 + 1))));
-        for place in places {
-            if name_at(dir, place, state)?.is_none() {
-                self.count -= usize::from(self.remove_place(dir, place));
+    /// Looks at `most` places, and removes those without a name.
+    pub(super) fn prune(&mut self, mut most: usize, state: &impl Store) -> Result<(), Fault> {
+        while most > 0
+            && let Some((dir, from)) = self.to_prune.pop_first()
+        {
+            let places = self.places(dir, from, most);
+            self.to_prune.extend(places.get(most - 1).map(|last| (dir, Cookie(last.0 + 1))));
+            most -= places.len().max(1);
+            for place in places {
+                if name_at(dir, place, state)?.is_none() {
+                    self.count -= usize::from(self.remove_place(dir, place));
+                }
             }
         }
         Ok(())

@@ -169,7 +169,7 @@ fn all_names_of_a_large_directory_are_recalled_in_steps() {
     assert!(files.iter().all(|file| copies.give_file(Conn(1), file, 1)));
     for expected in [RECALLED_AT_ONCE, 10] {
         assert!(copies.are_given(Ino::ROOT));
-        (0..2).for_each(|_| copies.single_out_all_of(Ino::ROOT, &state).unwrap());
+        (0..2).for_each(|_| copies.single_out_all_of(Ino::ROOT, None, &state).unwrap());
         assert_eq!(copies.of.len(), expected);
         let names = copies.given_objects(Ino::ROOT);
         copies.ask_back(&names, None, 2);
@@ -184,14 +184,23 @@ fn the_places_of_names_that_a_holder_has_deleted_take_no_long_step_and_are_prune
     assert!(files.iter().all(|file| copies.give_file(Conn(1), file, 1)));
     let mut emptied = state.clone();
     emptied.0.retain(|key, _| !matches!(key, Key::Entry(..) | Key::Listing(..)));
-    copies.single_out_all_of(Ino::ROOT, &emptied).unwrap();
+    copies.single_out_all_of(Ino::ROOT, None, &emptied).unwrap();
     assert!(copies.are_shared(&[Ino::ROOT], None) && !copies.are_shared(&[Ino::ROOT], Some(Conn(1))));
 
     for (state, are_left) in [(&state, true), (&emptied, false)] {
-        copies.changed_hands(Ino::ROOT);
+        copies.prune_later(Ino::ROOT);
         copies.prune(state);
         assert_eq!(copies.are_given(Ino::ROOT), are_left);
     }
+}
+
+#[test]
+fn a_delegation_singles_out_only_the_copies_of_other_mounts() {
+    let ((state, files), mut copies) = (listed_files(10), with_mounts());
+    assert!(files.iter().all(|file| copies.give_file(Conn(1), file, 1) && copies.give_file(Conn(2), file, 1)));
+    copies.single_out_all_of(Ino::ROOT, Some(Conn(1)), &state).unwrap();
+    assert_eq!([1, 2].map(|conn| copies.holders[&Conn(conn)].has.len()), [0, 10]);
+    assert_eq!(copies.given_out(), 60);
 }
 
 #[test]
