@@ -122,6 +122,9 @@ pub(super) fn list<S: Store + ?Sized>(txn: &mut Txn<'_, S>, ino: Ino, inode: &mu
 
 /// Removes some of an object's attributes, and returns whether none is left. The caller stores the inode.
 pub(super) fn forget_some<S: Store + ?Sized>(txn: &mut Txn<'_, S>, ino: Ino, inode: &mut Inode) -> Run<bool> {
+    if inode.xattr_names == 0 {
+        return Ok(true);
+    }
     let mut names = names(txn, ino, inode)?;
     for _ in 0..txn.extents_at_once {
         let Some(name) = each(&names).next() else { break };

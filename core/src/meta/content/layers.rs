@@ -35,11 +35,15 @@ pub(super) fn layer<S: Store + ?Sized>(
     if from >= to {
         return Ok(Vec::new());
     }
+    let end = layer.key(Ino(ino.0 + 1), 0);
+    if to == FAR {
+        return txn.range(&layer.key(ino, from + 1), &end, max)?.into_iter().map(Span::from_pair).collect();
+    }
     // First come the spans that end inside the range, then the one that may reach beyond it.
     let inside = txn.range(&layer.key(ino, from + 1), &layer.key(ino, to), max)?;
     let mut spans = inside.into_iter().map(Span::from_pair).collect::<Run<Vec<_>>>()?;
     if spans.len() < max {
-        let next = txn.range(&layer.key(ino, to), &layer.key(Ino(ino.0 + 1), 0), 1)?;
+        let next = txn.range(&layer.key(ino, to), &end, 1)?;
         for pair in next {
             let span = Span::from_pair(pair)?;
             if span.start < to {

@@ -36,5 +36,5 @@ mod table;
 pub(super) use deadlock::would_deadlock;
 pub use lock::{FileLock, InTheWay, LockKind, LockOwner, WaitingLock};
 pub(crate) use state::end_session;
-pub(super) use state::{index, is_broken, load, must_not_be_broken, store};
+pub(super) use state::{are_any_within, index, is_broken, load, must_not_be_broken, store};
 pub use table::FileLocks;

@@ -6,6 +6,7 @@ use crate::limits::ENDED_LOCKS_MAX;
 use crate::meta::{Key, Run, Store, Txn, Value};
 use crate::types::{Errno, Ino, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// Returns the index keys that lead from sessions and owners to these locks.
 pub(in crate::meta) fn index(locks: &FileLocks, ino: Ino) -> BTreeMap<Key, Value> {
@@ -82,6 +83,17 @@ pub(crate) fn end_session<S: Store + ?Sized>(txn: &mut Txn<'_, S>, session: Sess
 /// object open.
 pub(in crate::meta) fn is_broken<S: Store + ?Sized>(txn: &Txn<'_, S>, session: SessionId, ino: Ino) -> Run<bool> {
     Ok(txn.get(&Key::LocksBroken(session, ino))?.is_some())
+}
+
+/// Whether any object with these numbers has locks, or had the session's locks broken.
+pub(in crate::meta) fn are_any_within<S: Store + ?Sized>(
+    txn: &Txn<'_, S>,
+    session: SessionId,
+    inos: Range<Ino>,
+) -> Run<bool> {
+    let has_any = |from, to| txn.range(&from, &to, 1).map(|found| !found.is_empty());
+    Ok(has_any(Key::Locks(inos.start), Key::Locks(inos.end))?
+        || has_any(Key::LocksBroken(session, inos.start), Key::LocksBroken(session, inos.end))?)
 }
 
 /// Fails with EIO if the session that sent the command had its locks on this object broken.

@@ -7,6 +7,7 @@ use crate::meta::{Answer, Inode, Key, Run, Step, Store, Txn, Value, locks};
 use crate::types::{Cred, Errno, Ino, Kind, Name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// Reserves [`RESERVED_AT_ONCE`] inode numbers. Objects with these numbers are delegated from their beginning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,8 +33,14 @@ pub struct Delegate {
 impl Step for Delegate {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, _cred: &Cred) -> Run<Answer> {
         let (mut records, mut granted, mut room) = (Records::new(), Vec::new(), DELEGATED_AT_ONCE);
+        let session = txn.session.ok_or(Errno::EPERM)?;
+        // As a rule, two searches show that none of the objects has locks.
+        let may_have_locks = locks::are_any_within(txn, session, self.span())?;
         for &ino in BTreeSet::from_iter(&self.inos) {
             let Some(inode) = free(txn, ino)? else { continue };
+            if may_have_locks && locks::is_broken(txn, session, ino)? {
+                continue;
+            }
             let names = if inode.kind == Kind::Directory { inode.size as usize } else { 0 };
             let Some(left) = room.checked_sub(names) else { continue };
             room = left;
@@ -43,13 +50,22 @@ impl Step for Delegate {
                 let (from, to) = (Key::Entry(ino, Name::first()), Key::Entry(Ino(ino.0 + 1), Name::first()));
                 records.extend(txn.range(&from, &to, names)?.into_iter().map(|(key, entry)| (key, Some(entry))));
             }
-            if let Some(locks) = own_locks(txn, ino)?.filter(|locks| locks.len() <= room) {
+            let locks = if may_have_locks { locks::load(txn, ino)? } else { FileLocks::default() };
+            if txn.delegates_locks && locks.are_all_of(session) && locks.len() <= room {
                 room -= locks.len();
                 records.push((Key::Locks(ino), Some(Value::Locks(locks))));
             }
         }
         txn.change_held(|held| granted.into_iter().for_each(|ino| held.add(ino..ino + 1)))?;
         Ok(Answer::Records { answer: Box::new(Answer::Done), records: encode(&records)? })
+    }
+}
+
+impl Delegate {
+    /// Returns the numbers from the first object to the last one.
+    fn span(&self) -> Range<Ino> {
+        let numbers = || self.inos.iter().map(|ino| ino.0);
+        Ino(numbers().min().unwrap_or(0))..Ino(numbers().max().map_or(0, |last| last.saturating_add(1)))
     }
 }
 
@@ -65,24 +81,22 @@ impl Step for DelegateLarge {
         let Some(inode) = free(txn, self.dir)?.filter(|inode| inode.kind == Kind::Directory) else {
             return Ok(Answer::Done);
         };
+        if locks::is_broken(txn, txn.session.ok_or(Errno::EPERM)?, self.dir)? {
+            return Ok(Answer::Done);
+        }
         txn.change_held(|held| _ = held.insert(self.dir))?;
         let records = encode(&vec![(Key::Inode(self.dir), Some(Value::Inode(inode)))])?;
         Ok(Answer::Records { answer: Box::new(Answer::Done), records })
     }
 }
 
-/// Returns an object if it can be delegated. The root cannot, because every path of every mount leads through it.
+/// Returns an object if it can be delegated, apart from broken locks. The root cannot, because every path of every mount
+/// leads through it.
 fn free<S: Store + ?Sized>(txn: &Txn<'_, S>, ino: Ino) -> Run<Option<Inode>> {
-    if ino == Ino::ROOT || txn.holder(ino).is_some() || locks::is_broken(txn, txn.session.ok_or(Errno::EPERM)?, ino)? {
+    if ino == Ino::ROOT || txn.holder(ino).is_some() {
         return Ok(None);
     }
     Ok(txn.find_inode(ino)?.filter(|inode| inode.nlink > 0 && inode.covers == 0 && inode.target.len() <= NAME_MAX))
-}
-
-/// Returns the locks of an object if its holder can decide about them alone.
-fn own_locks<S: Store + ?Sized>(txn: &Txn<'_, S>, ino: Ino) -> Run<Option<FileLocks>> {
-    let Some(session) = txn.session.filter(|_| txn.delegates_locks) else { return Ok(None) };
-    Ok(Some(locks::load(txn, ino)?).filter(|locks| locks.are_all_of(session)))
 }
 
 /// Ends the session's delegations of these objects.
