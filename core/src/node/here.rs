@@ -1,7 +1,7 @@
 //! Everything that all other parts may read: the time, this node's log and state, and the nodes' reports.
 
 use super::config::{Config, Fit, Recovered, Unfit};
-use super::consensus::{Consensus, LOG_BYTES_SOON};
+use super::consensus::{Consensus, LOG_BYTES_SOON, TICK_US};
 use super::date::Date;
 use super::io::{Conn, Now, Output};
 use super::outbox::Outbox;
@@ -144,6 +144,9 @@ impl Here {
             }
         }
         self.consensus.tick_join(self.now.mono, self.applied(), out);
+        if self.consensus.gets_entries(self.now.mono) {
+            self.state.has_followed_for(ticks * TICK_US);
+        }
         pause
     }
 

@@ -16,7 +16,7 @@
 //! * Replicas move only after a walk that found all of this node's replicas on its disk, and while no node is being
 //!   removed: missing replicas come first. The moves are computed from the counts of the previous walk.
 //! * A new replica is not spare while it may still get listed. If the replica is not listed after a while, the leader
-//!   has not heard of it, and it is spare.
+//!   has not heard of it, and it is spare. That time passes only while the state here follows the cluster's log.
 //! * A node that is about to be the only one reads all its replicas back, while others can still mend them. Its walks do
 //!   not count for the removal before that.
 //! * At its end, a walk reports what the leader must know before it removes a node or a replica.
@@ -177,7 +177,8 @@ impl Repair {
     }
 
     /// Begins a walk, if there is a cluster.
-    pub fn begin(&mut self, reader: &Reader, now: u64) -> Result<Option<Walking>, Fault> {
+    pub fn begin(&mut self, reader: &Reader) -> Result<Option<Walking>, Fault> {
+        let now = reader.followed_us();
         let (young, unheard): (BTreeMap<_, _>, _) =
             std::mem::take(&mut self.begun).into_iter().partition(|(_, at)| at + self.listed_within_us >= now);
         self.begun = young;
@@ -215,7 +216,6 @@ impl Repair {
         &mut self,
         walking: &mut Walking,
         reader: &Reader,
-        now: u64,
         most: usize,
         may_take: bool,
         is_here: impl Fn(SliceId) -> bool,
@@ -246,7 +246,7 @@ impl Repair {
                 continue;
             }
             if !listed {
-                self.begun.insert(id, now);
+                self.begun.insert(id, reader.followed_us());
             }
             let mut nodes = info.nodes;
             nodes.retain(|node| walking.members.nodes.contains_key(node));
@@ -358,10 +358,10 @@ mod tests {
 
     /// Runs a walk in which every order ends with `made`. Returns the orders and the outcome.
     fn walk(repair: &mut Repair, reader: &Reader, now: u64, here: &[u64], made: Made) -> (Vec<Replication>, Ended) {
-        let mut walking = repair.begin(reader, now).unwrap().unwrap();
+        let mut walking = repair.begin(reader).unwrap().unwrap();
         let mut ordered = Vec::new();
         let is_here = |id: SliceId| here.contains(&id.number);
-        while let Some(orders) = repair.step(&mut walking, reader, now, 2, true, is_here).unwrap() {
+        while let Some(orders) = repair.step(&mut walking, reader, 2, true, is_here).unwrap() {
             orders.iter().for_each(|order| walking.made(order, made));
             ordered.extend(orders);
         }
@@ -389,9 +389,9 @@ mod tests {
         let listed: Vec<&[u64]> = vec![&[1, 2, 4]; 400];
         let reader = state(&four(), &listed, &[]);
         let mut repair = Repair::new(ME, LISTED_WITHIN_US);
-        let mut walking = repair.begin(&reader, 0).unwrap().unwrap();
+        let mut walking = repair.begin(&reader).unwrap().unwrap();
         let (mut now, mut said) = (0, Vec::new());
-        while let Some(orders) = repair.step(&mut walking, &reader, now, 10, true, |_| false).unwrap() {
+        while let Some(orders) = repair.step(&mut walking, &reader, 10, true, |_| false).unwrap() {
             now += SECOND;
             orders.iter().for_each(|order| walking.made(order, Made::Replica));
             let Fetching { lacks, left_us, in_vain } = repair.fetching(&walking, now);
@@ -420,9 +420,11 @@ mod tests {
         assert_eq!((orders[0].listed, orders[0].instead_of), (false, None));
         repair.note_spare(slice(0));
         assert_eq!(repair.to_drop(&reader, 9), None, "it was made a moment ago");
-        repair.begin(&short, 1000 + LISTED_WITHIN_US).unwrap();
+        short.0.has_followed_for(LISTED_WITHIN_US);
+        repair.begin(&short).unwrap();
         assert_eq!(repair.to_drop(&reader, 9), None);
-        repair.begin(&short, 1001 + LISTED_WITHIN_US).unwrap();
+        short.0.has_followed_for(1);
+        repair.begin(&short).unwrap();
         assert_eq!(repair.to_drop(&reader, 9), Some(vec![slice(0)]));
         assert_eq!(repair.to_drop(&reader, 9), None, "it is said once");
     }

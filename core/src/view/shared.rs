@@ -20,6 +20,7 @@ pub(crate) struct Shared {
     applied_term: AtomicU64,
     /// The last merge that was applied since the start.
     merged: AtomicU64,
+    followed_us: AtomicU64,
 }
 
 impl Shared {
@@ -30,6 +31,7 @@ impl Shared {
             applied: AtomicU64::new(applied.0),
             applied_term: AtomicU64::new(applied.1),
             merged: AtomicU64::new(0),
+            followed_us: AtomicU64::new(0),
         })
     }
 
@@ -48,6 +50,10 @@ impl Shared {
 
     pub(crate) fn has_merged(&self, number: u64) {
         self.merged.fetch_max(number, Ordering::SeqCst);
+    }
+
+    pub(crate) fn has_followed_for(&self, micros: u64) {
+        self.followed_us.fetch_add(micros, Ordering::SeqCst);
     }
 
     pub(crate) fn allow_reads_until(&self, until: u64) {
@@ -87,6 +93,12 @@ impl Reader {
 
     pub(crate) fn merged(&self) -> u64 {
         self.0.merged.load(Ordering::SeqCst)
+    }
+
+    /// Returns the time for which the state has followed the cluster's log. This clock stands still while the node is
+    /// frozen, cut off, or fetching a snapshot.
+    pub(crate) fn followed_us(&self) -> u64 {
+        self.0.followed_us.load(Ordering::SeqCst)
     }
 
     /// Returns the access list, as far as this node has applied it.

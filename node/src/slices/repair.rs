@@ -77,15 +77,15 @@ impl Repair {
 
     /// Goes over all slices once. Returns whether there is nothing more to do.
     async fn walk(&mut self, take_for: Duration) -> Result<bool, Fault> {
-        let Some(mut walking) = self.decisions.begin(&self.reader, self.now())? else { return Ok(true) };
+        let Some(mut walking) = self.decisions.begin(&self.reader)? else { return Ok(true) };
         let take_until = Instant::now() + take_for;
         let mut replicated = 0;
         let mut told = None;
         loop {
             self.drop_spare_replicas().await;
-            let (now, may_take) = (self.now(), Instant::now() < take_until);
+            let may_take = Instant::now() < take_until;
             let is_here = |id| self.own.is_good(id);
-            let step = self.decisions.step(&mut walking, &self.reader, now, STEP, may_take, is_here)?;
+            let step = self.decisions.step(&mut walking, &self.reader, STEP, may_take, is_here)?;
             let Some(orders) = step else { break };
             let (mending, takes) = (Instant::now(), orders.iter().any(|order| order.instead_of.is_some()));
             for (order, made) in orders.iter().zip(self.make(&orders).await) {

@@ -24,7 +24,7 @@ impl Nodes {
     pub(super) fn repair(&mut self, scene: &mut Scene, node: usize) {
         let Some(reader) = self.all[node].reader() else { return };
         let (now, incarnation) = (scene.now, self.all[node].incarnation);
-        let Ok(Some(mut walking)) = self.all[node].repair.begin(&reader, now) else { return };
+        let Ok(Some(mut walking)) = self.all[node].repair.begin(&reader) else { return };
         for id in self.all[node].repair.to_drop(&reader, usize::MAX).unwrap_or_default() {
             let is_known = reader.with_state(|state| matches!(state.get(&Key::Slice(id)), Ok(Some(_))));
             scene.count(if is_known { "spare replica dropped" } else { "replica dropped after a snapshot" });
@@ -47,7 +47,7 @@ impl Nodes {
             repair.note_read_back();
         }
         let is_here = |id| disk.slices.is_good(id);
-        let orders = repair.step(&mut walking, &reader, now, usize::MAX, true, is_here);
+        let orders = repair.step(&mut walking, &reader, usize::MAX, true, is_here);
         for order in orders.ok().flatten().unwrap_or_default() {
             if order.listed {
                 let made = if self.replicate_slice(scene, node, &order) { Made::Replica } else { Made::Nothing };

@@ -248,6 +248,11 @@ impl Consensus {
         now < self.promised_until
     }
 
+    /// Whether the entries that the cluster commits come to this node.
+    pub(in crate::node) fn gets_entries(&self, now: u64) -> bool {
+        (self.leads() || self.hears_of_a_leader(now)) && !self.is_fetching() && !self.disk_hangs(now)
+    }
+
     /// Whether a node was heard from recently, and its disk works.
     pub(in crate::node) fn is_there(&self, node: NodeId, now: u64) -> bool {
         self.incarnation_of(node, now).is_some()

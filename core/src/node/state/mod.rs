@@ -160,6 +160,10 @@ impl State {
         Reader(self.shared.clone())
     }
 
+    pub(super) fn has_followed_for(&self, micros: u64) {
+        self.shared.has_followed_for(micros);
+    }
+
     pub(super) fn allow_reads_until(&self, until: u64) {
         self.shared.allow_reads_until(until);
     }

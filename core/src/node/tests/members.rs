@@ -287,6 +287,21 @@ fn a_node_that_was_away_finds_a_cluster_of_new_nodes() {
     assert_eq!(cluster.machine(away).here.consensus.members().nodes.len(), 4);
 }
 
+/// Such a node cannot see that the leader has listed its new replicas, and must not take them for spare ones.
+#[test]
+fn the_clock_of_repair_stands_still_on_a_node_that_is_cut_off() {
+    let mut cluster = Cluster::formed();
+    let nodes = [cluster.leader(), cluster.follower()];
+    let runs = |cluster: &mut Cluster| {
+        let before = nodes.map(|node| (node, cluster.machine(node).reader().followed_us()));
+        cluster.pass(10_000_000);
+        before.map(|(node, before)| cluster.machine(node).reader().followed_us() - before > 3_000_000)
+    };
+    assert_eq!(runs(&mut cluster), [true, true]);
+    cluster.cut.insert(nodes[1]);
+    assert_eq!(runs(&mut cluster), [true, false]);
+}
+
 #[test]
 fn a_silent_node_is_away_until_it_has_caught_up() {
     let mut cluster = Cluster::formed();
