@@ -37,7 +37,7 @@ pub struct Limits {
     pub patience: Duration,
 }
 
-/// A connection that fails when the other side is lost.
+/// A connection that fails when the other side is lost. One task has to do both its reads and its writes.
 pub(super) struct Watched {
     stream: TcpStream,
     /// The socket's number in the kernel's tables.
@@ -49,6 +49,8 @@ pub(super) struct Watched {
     written: u64,
     /// The socket accepted no data at the last attempt.
     is_full: bool,
+    /// Nobody has tried to read since the socket was full. HTTP/2 reads nothing while it cannot write its ping.
+    is_unread: bool,
     silence: Option<Silence>,
 }
 
@@ -66,7 +68,17 @@ impl Watched {
         stream.set_nodelay(true)?;
         let socket = rustix::fs::fstat(&stream)?.st_ino;
         let look = Box::pin(sleep(limits.ping_after));
-        Ok(Watched { stream, socket, limits, look, heard: Instant::now(), written: 0, is_full: false, silence: None })
+        Ok(Watched {
+            stream,
+            socket,
+            limits,
+            look,
+            heard: Instant::now(),
+            written: 0,
+            is_full: false,
+            is_unread: false,
+            silence: None,
+        })
     }
 
     /// Returns the time of the next check, or nothing if the connection is lost.
@@ -93,7 +105,7 @@ impl Watched {
         (now < lost).then(|| lost.min(now + self.limits.patience / 8))
     }
 
-    fn poll_lost(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_lost<T>(&mut self, context: &mut Context<'_>) -> Poll<io::Result<T>> {
         loop {
             ready!(self.look.as_mut().poll(context));
             match self.judge(Instant::now()) {
@@ -106,8 +118,16 @@ impl Watched {
         }
     }
 
-    fn wrote(&mut self, outcome: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn wrote(&mut self, outcome: Poll<io::Result<usize>>, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.is_full = outcome.is_pending();
+        if self.is_full {
+            self.is_unread = true;
+            return self.poll_lost(context);
+        }
+        if self.is_unread {
+            // The other side has taken data, and under TLS any number of frames may still overtake the ping.
+            self.silence = None;
+        }
         if let Poll::Ready(Ok(bytes)) = &outcome {
             self.written += *bytes as u64;
         }
@@ -117,6 +137,7 @@ impl Watched {
 
 impl AsyncRead for Watched {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.is_unread = false;
         let before = into.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(context, into);
         if read.is_pending() {
@@ -133,7 +154,7 @@ impl AsyncRead for Watched {
 impl AsyncWrite for Watched {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.wrote(written)
+        self.wrote(written, context)
     }
 
     fn poll_write_vectored(
@@ -142,7 +163,7 @@ impl AsyncWrite for Watched {
         bytes: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, bytes);
-        self.wrote(written)
+        self.wrote(written, context)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -189,22 +210,26 @@ mod tests {
     const LIMITS: Limits = Limits { ping_after: Duration::from_millis(100), patience: Duration::from_millis(400) };
 
     /// The far side has a small receive buffer, so unsent data waits on the near side, as on a slow link.
-    async fn pair() -> (Watched, TcpStream) {
+    async fn pair_from(near: TcpSocket) -> (Watched, TcpStream) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_recv_buffer_size(64 << 10).unwrap();
         socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let listener = socket.listen(1).unwrap();
-        let (near, far) = tokio::join!(TcpStream::connect(listener.local_addr().unwrap()), listener.accept());
+        let (near, far) = tokio::join!(near.connect(listener.local_addr().unwrap()), listener.accept());
         (Watched::new(near.unwrap(), LIMITS).unwrap(), far.unwrap().0)
     }
 
-    /// Writes `bytes` bytes again and again, and returns how long the connection lasted.
-    async fn lived(near: Watched, bytes: usize, every: Duration) -> Duration {
+    async fn pair() -> (Watched, TcpStream) {
+        pair_from(TcpSocket::new_v4().unwrap()).await
+    }
+
+    /// Writes a few bytes again and again, and returns how long the connection lasted.
+    async fn lived(near: Watched) -> Duration {
         let began = Instant::now();
         let (mut reads, mut writes) = tokio::io::split(near);
         let writing = tokio::spawn(async move {
-            while writes.write_all(&vec![7; bytes]).await.is_ok() {
-                sleep(every).await;
+            while writes.write_all(&[7; 20]).await.is_ok() {
+                sleep(Duration::from_millis(50)).await;
             }
         });
         let lost = reads.read_u8().await.unwrap_err();
@@ -227,37 +252,42 @@ mod tests {
     #[tokio::test]
     async fn a_silent_side_is_lost_even_if_its_kernel_accepts_data() {
         let (near, _far) = pair().await;
-        let lived = lived(near, 20, Duration::from_millis(50)).await;
+        let lived = lived(near).await;
         assert!(lived >= LIMITS.ping_after + LIMITS.patience && lived < Duration::from_secs(3), "{lived:?}");
     }
 
     #[tokio::test]
-    async fn a_side_that_accepts_no_data_is_lost() {
-        let (near, _far) = pair().await;
-        let lived = lived(near, 64 << 20, Duration::ZERO).await;
-        assert!(lived < Duration::from_secs(10), "{lived:?}");
+    async fn a_side_that_accepts_no_data_is_lost_although_nobody_reads() {
+        let (mut near, _far) = pair().await;
+        let written = tokio::time::timeout(Duration::from_secs(10), near.write_all(&vec![7; 64 << 20])).await;
+        assert_eq!(written.expect("the write ends").unwrap_err().kind(), io::ErrorKind::TimedOut);
     }
 
-    /// The answer comes only after all data has arrived, nearly all of which was written before the ping.
+    /// Takes this many bytes slowly, and answers only then.
+    async fn answer_slowly(far: &mut TcpStream, bytes: usize) {
+        let (mut got, mut some, began) = (0, vec![0; 32 << 10], Instant::now());
+        while got < bytes {
+            sleep(Duration::from_millis(16)).await;
+            got += far.read(&mut some).await.unwrap();
+        }
+        assert!(began.elapsed() > 2 * (LIMITS.ping_after + LIMITS.patience), "{:?}", began.elapsed());
+        far.write_u8(1).await.unwrap();
+    }
+
+    /// Nearly all data is written before the ping.
     #[tokio::test]
     async fn a_slow_link_does_not_count_as_lost() {
-        const BYTES: usize = 3 << 20;
-        let (near, mut far) = pair().await;
-        let slow = tokio::spawn(async move {
-            let (mut got, mut some) = (0, vec![0; 32 << 10]);
-            while got < BYTES {
-                sleep(Duration::from_millis(16)).await;
-                got += far.read(&mut some).await.unwrap();
-            }
-            far.write_u8(1).await.unwrap();
-            far
-        });
-        let began = Instant::now();
+        let ((near, mut far), data) = (pair().await, vec![7; 3 << 20]);
         let (mut reads, mut writes) = tokio::io::split(near);
-        let writing = tokio::spawn(async move { writes.write_all(&vec![7; BYTES]).await });
-        assert_eq!(reads.read_u8().await.unwrap(), 1);
-        writing.await.unwrap().unwrap();
-        assert!(began.elapsed() > 2 * (LIMITS.ping_after + LIMITS.patience), "{:?}", began.elapsed());
-        slow.await.unwrap();
+        let asks = async { tokio::try_join!(reads.read_u8(), writes.write_all(&data)).unwrap() };
+        tokio::join!(asks, answer_slowly(&mut far, data.len()));
+    }
+
+    #[tokio::test]
+    async fn a_slow_link_does_not_count_as_lost_while_the_ping_cannot_be_written() {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_send_buffer_size(32 << 10).unwrap();
+        let ((mut near, mut far), data) = (pair_from(socket).await, vec![7; 3 << 20]);
+        tokio::join!(async { near.write_all(&data).await.unwrap() }, answer_slowly(&mut far, data.len()));
     }
 }
