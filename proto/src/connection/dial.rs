@@ -10,14 +10,20 @@ use std::collections::VecDeque;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tonic::codegen::{BoxFuture, Service, StdError, http::Uri};
 use tonic::transport::Channel;
 
+/// The C library waits 5 s for each name server that is down.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time for which further attempts fail at once, after a failure that took longer than this.
+const FAILURE_STANDS: Duration = Duration::from_millis(100);
 /// The time after which another attempt to connect starts. TCP repeats its first packet only after a second.
 const DIAL_AGAIN: Duration = Duration::from_millis(200);
 
@@ -48,20 +54,20 @@ impl From<tonic::transport::Error> for NotConnected {
 
 /// Connects to `HOST:PORT` or to a socket.
 pub async fn connect(address: &str, limits: Limits, me: &Credentials) -> Result<Channel, NotConnected> {
-    let connector = Connector { address: address.into(), limits, me: me.clone() };
+    let connector = Connector::new(address, limits, me);
     Ok(endpoint(address, limits)?.connect_with_connector(connector).await?)
 }
 
 /// Connects at the first use, and again after a loss.
 pub fn connect_lazily(address: &str, limits: Limits, me: &Credentials) -> Result<Channel, NotConnected> {
-    let connector = Connector { address: address.into(), limits, me: me.clone() };
+    let connector = Connector::new(address, limits, me);
     Ok(endpoint(address, limits)?.connect_with_connector_lazy(connector))
 }
 
 /// Connects for a person who waits: each request fails after `timeout`.
 pub async fn connect_impatiently(address: &str, timeout: Duration, me: &Credentials) -> Result<Channel, NotConnected> {
     let limits = Limits { ping_after: timeout, patience: Duration::from_secs(5) };
-    let connector = Connector { address: address.into(), limits, me: me.clone() };
+    let connector = Connector::new(address, limits, me);
     Ok(endpoint(address, limits)?.timeout(timeout).connect_with_connector(connector).await?)
 }
 
@@ -75,9 +81,27 @@ struct Connector {
     address: String,
     limits: Limits,
     me: Credentials,
+    /// The time until which the last failure stands. A channel dials anew for each request in its queue, one after the other.
+    fails_until: Arc<Mutex<Instant>>,
 }
 
 impl Connector {
+    fn new(address: &str, limits: Limits, me: &Credentials) -> Connector {
+        Connector { address: address.into(), limits, me: me.clone(), fails_until: Arc::new(Instant::now().into()) }
+    }
+
+    async fn connect(self) -> Result<TokioIo<Box<dyn Io>>, StdError> {
+        let (mut fails_until, began) = (self.fails_until.lock().await, Instant::now());
+        if began < *fails_until {
+            return Err(silence().into());
+        }
+        let stream = if is_socket(&self.address) { self.to_socket().await } else { self.to_port().await };
+        if stream.is_err() && began.elapsed() > FAILURE_STANDS {
+            *fails_until = Instant::now() + FAILURE_STANDS;
+        }
+        stream.map(TokioIo::new)
+    }
+
     async fn to_socket(&self) -> Result<Box<dyn Io>, StdError> {
         let (path, _folder) = shortened(self.address.as_ref())?;
         match UnixStream::connect(path).await {
@@ -89,7 +113,8 @@ impl Connector {
     }
 
     async fn to_port(&self) -> Result<Box<dyn Io>, StdError> {
-        let dials = async { dial(lookup_host(&self.address).await?.collect()).await };
+        let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup_host(&self.address)).await;
+        let dials = dial(found.map_err(|_| "no name server answers")??.collect());
         let stream = Watched::new(within(CONNECT_TIMEOUT, dials).await??, self.limits)?;
         if self.me.is_plaintext() {
             return Ok(Box::new(stream));
@@ -143,7 +168,11 @@ async fn dial(mut addresses: VecDeque<SocketAddr>) -> io::Result<TcpStream> {
 }
 
 async fn within<T>(patience: Duration, step: impl Future<Output = T>) -> io::Result<T> {
-    tokio::time::timeout(patience, step).await.map_err(|_| io::Error::new(ErrorKind::TimedOut, "it does not answer"))
+    tokio::time::timeout(patience, step).await.map_err(|_| silence())
+}
+
+fn silence() -> io::Error {
+    io::Error::new(ErrorKind::TimedOut, "it does not answer")
 }
 
 impl Service<Uri> for Connector {
@@ -156,11 +185,7 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let this = self.clone();
-        Box::pin(async move {
-            let stream = if is_socket(&this.address) { this.to_socket().await } else { this.to_port().await };
-            stream.map(TokioIo::new)
-        })
+        Box::pin(self.clone().connect())
     }
 }
 
