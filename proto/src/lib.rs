@@ -24,6 +24,7 @@
 //! while it runs.
 
 mod access;
+mod addressee;
 mod answer;
 mod attachment;
 mod bad;
@@ -45,6 +46,7 @@ mod summed;
 mod types;
 
 pub use access::{MEBIBYTES_MIN, QUOTA_MAX, Standing};
+pub use addressee::Addressee;
 pub use attachment::{attach_data, detach_data};
 pub use bad::{BadMessage, Why};
 pub use changes::WatchRequest;

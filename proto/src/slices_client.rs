@@ -1,5 +1,6 @@
 //! Sends requests for slices.
 
+use crate::addressee::Addressee;
 use crate::attachment::{Attaching, detach_put};
 use crate::slices::{GetSlice, PutSlice, SliceFailure};
 use crate::summed::Summed;
@@ -7,29 +8,43 @@ use crate::{SLICE_MESSAGE_MAX, v1};
 use baton_core::mount::SliceFault;
 use baton_core::types::NodeId;
 use tonic::transport::Channel;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 /// The client with which mounts and nodes store and read slices. A failed transport or a wrong answer counts as
 /// [`SliceFault::Unreachable`].
 #[derive(Clone)]
-pub struct SlicesClient(v1::slices_client::SlicesClient<Attaching>);
+pub struct SlicesClient {
+    grpc: v1::slices_client::SlicesClient<Attaching>,
+    to: Option<Addressee>,
+}
 
 impl SlicesClient {
     pub fn new(channel: Channel) -> SlicesClient {
-        SlicesClient(
-            v1::slices_client::SlicesClient::new(Attaching(channel)).max_decoding_message_size(SLICE_MESSAGE_MAX),
-        )
+        let grpc = v1::slices_client::SlicesClient::new(Attaching(channel));
+        SlicesClient { grpc: grpc.max_decoding_message_size(SLICE_MESSAGE_MAX), to: None }
+    }
+
+    /// Has every node but this one refuse the requests.
+    pub fn only_for(self, node: Addressee) -> SlicesClient {
+        SlicesClient { to: Some(node), ..self }
+    }
+
+    fn address<T>(&self, mut request: Request<T>) -> Request<T> {
+        if let Some(to) = self.to {
+            to.put_in(request.metadata_mut());
+        }
+        request
     }
 
     /// Stores a slice, and returns the nodes that have it.
     pub async fn put(mut self, put: PutSlice) -> Result<Vec<NodeId>, SliceFault> {
-        outcome(self.0.put(detach_put(put.into())).await)
+        outcome(self.grpc.put(self.address(detach_put(put.into()))).await)
     }
 
     /// Reads a range of a slice. The caller has to compare the bytes with their checksums.
     pub async fn get(mut self, get: GetSlice) -> Result<Summed, SliceFault> {
         let len = get.len as usize;
-        let got: Summed = outcome(self.0.get(v1::GetSlice::from(get)).await)?;
+        let got: Summed = outcome(self.grpc.get(self.address(Request::new(v1::GetSlice::from(get)))).await)?;
         if got.data().len() == len { Ok(got) } else { Err(SliceFault::Unreachable) }
     }
 }

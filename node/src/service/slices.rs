@@ -1,12 +1,12 @@
 use super::door::{Caller, Role};
 use crate::activity::Meter;
 use crate::disk::OwnSlices;
+use crate::peers::Identity;
 use crate::slices::Slices;
 use crate::storage::Cache;
 use baton_core::mount::{SliceFault, SlicePart};
-use baton_core::types::NodeId;
 use baton_proto::v1::{self, slices_server};
-use baton_proto::{GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem, detach_data};
+use baton_proto::{Addressee, GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem, detach_data};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 const UNDER_WAY_MAX: usize = 64;
 
 pub(crate) struct SlicesService {
-    me: NodeId,
+    identity: Identity,
     own: Arc<OwnSlices>,
     slices: Arc<Slices>,
     meter: Arc<Meter>,
@@ -23,14 +23,24 @@ pub(crate) struct SlicesService {
 }
 
 impl SlicesService {
-    pub(crate) fn new(me: NodeId, own: Arc<OwnSlices>, slices: Arc<Slices>, meter: Arc<Meter>) -> SlicesService {
-        SlicesService { me, own, slices, meter, room: Semaphore::new(UNDER_WAY_MAX) }
+    pub(crate) fn new(
+        identity: Identity,
+        own: Arc<OwnSlices>,
+        slices: Arc<Slices>,
+        meter: Arc<Meter>,
+    ) -> SlicesService {
+        SlicesService { identity, own, slices, meter, room: Semaphore::new(UNDER_WAY_MAX) }
+    }
+
+    fn must_be_meant<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        Addressee { node: self.identity.me(), cluster: self.identity.cluster() }.must_be_meant(request.metadata())
     }
 }
 
 #[tonic::async_trait]
 impl slices_server::Slices for SlicesService {
     async fn put(&self, request: Request<v1::PutSlice>) -> Result<Response<v1::Placed>, Status> {
+        self.must_be_meant(&request)?;
         let caller = Caller::of(request.extensions())?;
         let PutSlice { id, data, replica_only, file } = PutSlice::try_from(request.into_inner())?;
         if let Role::Limited(account) = &caller.role
@@ -42,7 +52,7 @@ impl slices_server::Slices for SlicesService {
         }
         // A request from another node never waits for this room, because two primaries could then wait for each other.
         let outcome = if replica_only {
-            self.own.put(id, data, Cache::Bypass).await.map(|()| vec![self.me])
+            self.own.put(id, data, Cache::Bypass).await.map(|()| vec![self.identity.me()])
         } else {
             let _room = self.room.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
             self.slices.put(id, data, file).await
@@ -52,6 +62,7 @@ impl slices_server::Slices for SlicesService {
     }
 
     async fn get(&self, request: Request<v1::GetSlice>) -> Result<Response<v1::SliceBytes>, Status> {
+        self.must_be_meant(&request)?;
         let caller = Caller::of(request.extensions())?;
         let GetSlice { id, at, len, nodes } = GetSlice::try_from(request.into_inner())?;
         if let Role::Limited(account) = &caller.role

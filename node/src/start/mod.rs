@@ -130,7 +130,7 @@ async fn run(
         access: AccessService { node: node.clone(), cluster: credentials.cluster(), admitting: Default::default() },
         mount: MountService { node: node.clone(), cluster: credentials.cluster() },
         peers: PeersService { identity: identity.clone(), peers: peers.clone(), events: events.clone(), state },
-        slices: SlicesService::new(id, own.clone(), slices.clone(), node.meter().clone()),
+        slices: SlicesService::new(identity.clone(), own.clone(), slices.clone(), node.meter().clone()),
         admin: AdminService { node: node.clone(), about },
         changes: ChangesService::new(changes.clone()),
         compute: ComputeService { node: node.clone() },

@@ -1,6 +1,6 @@
 //! Connections to nodes on other machines. Each node dials every other node and sends its messages on that stream; only
-//! a greeting comes back. Slices and snapshots travel on a connection of their own, so that messages never wait for
-//! them.
+//! a greeting comes back. Slices travel on a connection of their own, so that messages never wait for them. So does each
+//! snapshot, because one that waits for the receiver's disk fills its connection's window.
 
 mod dialler;
 mod refusals;
@@ -17,12 +17,13 @@ use crate::unpoisoned::unpoisoned;
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::protocol::ToPeer;
 use baton_core::types::{ClusterId, Members, NodeId, SliceId};
-use baton_proto::{SnapshotRequest, Summed};
+use baton_proto::connection::connect_lazily;
+use baton_proto::{Addressee, SlicesClient, SnapshotRequest, Summed};
+use dialler::LIMITS;
 use snapshot::{GIVER_PATIENCE, fetch_snapshot};
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, RwLock};
-use tonic::transport::Channel;
 use way::Way;
 
 pub(crate) struct GrpcPeers {
@@ -65,8 +66,9 @@ impl GrpcPeers {
         Some(way.addresses().clone())
     }
 
-    fn bulk_to(&self, peer: NodeId) -> Option<Channel> {
-        unpoisoned(self.ways.read()).get(&peer)?.bulk(&self.bulk, &self.identity.credentials)
+    fn slices_of(&self, node: NodeId) -> Option<SlicesClient> {
+        let channel = unpoisoned(self.ways.read()).get(&node)?.bulk(&self.bulk, &self.identity.credentials)?;
+        Some(SlicesClient::new(channel).only_for(Addressee { node, cluster: self.identity.cluster() }))
     }
 }
 
@@ -112,14 +114,14 @@ impl Peers for GrpcPeers {
 
     fn snapshot(&self, from: NodeId) -> Receiver<Result<Part, String>> {
         let (tell, told) = sync_channel(SNAPSHOT_PARTS_MAX);
-        let channel = self.bulk_to(from);
+        let (address, me) = (self.address_of(from), self.identity.credentials.clone());
         let request = SnapshotRequest {
             cluster: self.identity.cluster().unwrap_or(ClusterId(1)),
             node: self.identity.me(),
             index: 1,
         };
         self.bulk.spawn(async move {
-            let outcome = match channel {
+            let outcome = match address.and_then(|address| connect_lazily(&address, LIMITS, &me).ok()) {
                 Some(channel) => fetch_snapshot(channel, request, &tell, GIVER_PATIENCE).await,
                 None => Err(format!("node {from} is not known")),
             };
@@ -131,12 +133,10 @@ impl Peers for GrpcPeers {
     }
 
     fn put_slice(&self, to: NodeId, id: SliceId, data: Summed) -> Later<Result<(), SliceFault>> {
-        let channel = self.bulk_to(to);
-        Box::pin(slices::put(channel, id, data))
+        Box::pin(slices::put(self.slices_of(to), id, data))
     }
 
     fn get_slice(&self, from: NodeId, part: SlicePart) -> Later<Result<Summed, SliceFault>> {
-        let channel = self.bulk_to(from);
-        Box::pin(slices::get(channel, part))
+        Box::pin(slices::get(self.slices_of(from), part))
     }
 }

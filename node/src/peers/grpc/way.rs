@@ -20,7 +20,7 @@ pub(super) struct Way {
     addresses: PeerAddresses,
     queue: mpsc::Sender<Queued>,
     room: Arc<Semaphore>,
-    /// The connection for slices and snapshots, and the address to which it goes.
+    /// The connection for slices, and the address to which it goes.
     bulk: Mutex<Option<(String, Channel)>>,
 }
 
@@ -45,7 +45,7 @@ impl Way {
         }
     }
 
-    /// Returns the connection for slices and snapshots. Its background task runs on this runtime.
+    /// Returns the connection for slices. Its background task runs on this runtime.
     pub(super) fn bulk(&self, runtime: &tokio::runtime::Handle, me: &Credentials) -> Option<Channel> {
         let address = self.addresses.known();
         let mut bulk = unpoisoned(self.bulk.lock());
