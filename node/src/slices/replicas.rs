@@ -16,6 +16,8 @@ use tokio::task::JoinSet;
 
 /// The time without an answer to a read after which the next replica is also asked. The first good answer counts.
 const READ_PATIENCE: Duration = Duration::from_secs(2);
+/// The time for which repair asks a slow node last. It asks one node at a time, so each attempt costs it seconds.
+const REPAIR_SULK: Duration = Duration::from_secs(60);
 
 pub(super) struct Replicas {
     me: NodeId,
@@ -77,13 +79,18 @@ impl Replicas {
     }
 
     pub(super) fn is_slow(&self, node: NodeId) -> bool {
-        self.peers.has_lost(node) || unpoisoned(self.slow.lock()).get(&node).is_some_and(|since| since.elapsed() < SULK)
+        self.was_slow(node, SULK)
     }
 
-    /// Returns the other ones among these nodes, the slow ones last.
-    fn others(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+    fn was_slow(&self, node: NodeId, within: Duration) -> bool {
+        self.peers.has_lost(node)
+            || unpoisoned(self.slow.lock()).get(&node).is_some_and(|since| since.elapsed() < within)
+    }
+
+    /// Returns the other ones among these nodes. Those that were slow within this time come last.
+    fn others(&self, nodes: &[NodeId], sulk: Duration) -> Vec<NodeId> {
         let mut others: Vec<NodeId> = nodes.iter().filter(|node| **node != self.me).copied().collect();
-        others.sort_by_cached_key(|node| self.is_slow(*node));
+        others.sort_by_cached_key(|node| self.was_slow(*node, sulk));
         others
     }
 
@@ -110,7 +117,8 @@ impl Replicas {
     }
 
     async fn get_from_others(&self, part: &SlicePart) -> Result<Summed, SliceFault> {
-        let (mut others, mut asked, mut waiting) = (self.others(&part.nodes).into_iter(), JoinSet::new(), Vec::new());
+        let (mut others, mut asked, mut waiting) =
+            (self.others(&part.nodes, SULK).into_iter(), JoinSet::new(), Vec::new());
         let mut worst = SliceFault::Missing;
         loop {
             if let Some(next) = others.next() {
@@ -141,11 +149,14 @@ impl Replicas {
             return Err(SliceFault::Full);
         }
         let mut worst = SliceFault::Missing;
-        for from in self.others(nodes) {
-            let part = SlicePart { id, at: 0, len, nodes: Vec::new() };
+        for from in self.others(nodes, REPAIR_SULK) {
+            let (part, asked) = (SlicePart { id, at: 0, len, nodes: Vec::new() }, Instant::now());
             match self.peers.get_slice(from, part).await {
                 Ok(data) => return self.own.replace(id, data).await,
                 Err(fault) => worst = graver(worst, fault),
+            }
+            if asked.elapsed() > READ_PATIENCE {
+                self.note_slow([from].iter());
             }
         }
         Err(worst)

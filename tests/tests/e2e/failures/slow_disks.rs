@@ -65,6 +65,20 @@ fn data_that_a_nodes_own_disk_does_not_give_is_read_from_others() {
     eventually("a deep check finds nothing", Duration::from_secs(30), || cluster.deep_check(&[]).ok());
 }
 
+#[test]
+fn repair_does_not_ask_a_hanging_disk_for_each_slice() {
+    let disk = HangingDisk::new();
+    let mut cluster = Cluster::start_in(&[disk.path().join("node"), folder("node"), folder("node")]);
+    // The writer's node comes first among each slice's nodes.
+    sh(cluster.mount_by(&[1]).dir(), "head -c 10M /dev/zero | split -b 100K && sync .");
+    cluster.wait_caught_up(2, Duration::from_secs(60));
+    cluster.kill(3);
+    cluster.wipe(3);
+    let _held = disk.hold();
+    cluster.restart(3);
+    cluster.wait_caught_up(3, Duration::from_secs(45));
+}
+
 /// Starts `baton up` with two mounts. These disks cannot hold the nodes' sockets, so only the nodes' folders are on them.
 fn up_on(disks: [&HangingDisk; 3]) -> Up {
     let data = folder("data");
