@@ -5,7 +5,11 @@ use super::state_slot::STATE_CACHE_BYTES;
 use crate::storage::state::snapshot::{Import, Part};
 use crate::storage::{Mark, RaftLog, State, StorageError};
 use std::path::Path;
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+/// The interval at which a wait for the next part checks whether the node ends.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// The reason why the state of another node was not taken over.
 #[derive(Debug, thiserror::Error)]
@@ -16,6 +20,8 @@ pub(super) enum NotTaken {
     Giver(String),
     #[error("the disk is full")]
     NoRoom,
+    #[error("the node ends")]
+    Ending,
     /// Replacing the old state failed, and the new state may already be in place.
     #[error(transparent)]
     HalfTaken(StorageError),
@@ -38,8 +44,7 @@ pub(super) fn import(
     room: &Room,
 ) -> Result<Taken, NotTaken> {
     let mut import = Import::begin(path)?;
-    for part in parts.iter() {
-        let part = part.map_err(NotTaken::Giver)?;
+    while let Some(part) = next_part(parts, room)? {
         // The sending node keeps its state frozen for the whole transfer, so this thread must not wait for room.
         if !room.is_there() {
             return Err(NotTaken::NoRoom);
@@ -53,4 +58,30 @@ pub(super) fn import(
     }
     let sealed = import.seal(Some(log.last_index()))?;
     sealed.take_its_place(STATE_CACHE_BYTES).map(Taken::Given).map_err(NotTaken::HalfTaken)
+}
+
+/// Waits for the next part. A transfer may take hours, so it does not hold up the node's end.
+fn next_part(parts: &Receiver<Result<Part, String>>, room: &Room) -> Result<Option<Part>, NotTaken> {
+    while !room.ends() {
+        match parts.recv_timeout(LOOK_EVERY) {
+            Ok(part) => return part.map(Some).map_err(NotTaken::Giver),
+            Err(RecvTimeoutError::Disconnected) => return Ok(None),
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+    }
+    Err(NotTaken::Ending)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_ends_does_not_wait_for_the_rest_of_a_snapshot() {
+        let ((_giver, parts), room) = (std::sync::mpsc::channel(), Room::new(".".into()));
+        std::thread::scope(|scope| {
+            scope.spawn(|| room.node_ends());
+            assert!(matches!(next_part(&parts, &room), Err(NotTaken::Ending)));
+        });
+    }
 }

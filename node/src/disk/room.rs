@@ -75,7 +75,7 @@ impl Room {
         }
     }
 
-    fn ends(&self) -> bool {
+    pub(super) fn ends(&self) -> bool {
         self.ends.load(Ordering::SeqCst)
     }
 }

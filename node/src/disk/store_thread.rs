@@ -127,6 +127,7 @@ impl StoreThread {
                         return Ok(());
                     }
                     Err(NotTaken::HalfTaken(error)) => return Err(error),
+                    Err(NotTaken::Ending) => None,
                     Err(why) => {
                         tracing::warn!("cannot take over the state of another node: {why}. It is tried again");
                         None
