@@ -170,12 +170,12 @@ async fn better_than(status: &v1::StatusReply, here: Duration, address: &str, me
     nearest.filter(|(there, _)| !at_leader || *there * 2 < here).map(|(_, address)| address)
 }
 
-/// Returns the distance of a node: the shortest of a few round trips.
+/// Returns the distance of a node: the shortest of a few round trips. A node that knows no leader has none.
 async fn way_to(channel: Channel) -> Option<Duration> {
     let mut shortest = Duration::MAX;
     for _ in 0..3 {
         let began = Instant::now();
-        status_of(channel.clone()).await?;
+        status_of(channel.clone()).await?.leader?;
         shortest = shortest.min(began.elapsed());
     }
     Some(shortest)
