@@ -3,6 +3,7 @@
 mod bad_disks;
 mod bad_input;
 mod chaos;
+mod connections;
 mod dates;
 mod deep_checks;
 mod elsewhere;
