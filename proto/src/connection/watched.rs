@@ -125,7 +125,7 @@ impl Watched {
             return self.poll_lost(context);
         }
         if self.is_unread {
-            // The other side has taken data, and under TLS any number of frames may still overtake the ping.
+            // The other side has taken data, and the ping may not be written yet.
             self.silence = None;
         }
         if let Poll::Ready(Ok(bytes)) = &outcome {

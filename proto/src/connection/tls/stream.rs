@@ -1,5 +1,9 @@
 //! An encrypted connection: the buffers between [`Records`] and a socket.
 //!
+//! A write ends only when the socket has taken its records. If only the flush waited, HTTP/2 would put one frame of data
+//! after the other in front of its ping, and read nothing meanwhile. So a pending write has to be repeated with the same
+//! bytes at its beginning, as with OpenSSL.
+//!
 //! Invariants:
 //! * a reader gets only bytes of authentic records;
 //! * a connection that ends without the other side's word is an error;
@@ -31,6 +35,8 @@ pub(crate) struct Stream<S, Side> {
     /// Records, and the number of their bytes that the socket has taken.
     pub(super) outgoing: Vec<u8>,
     written: usize,
+    /// The number of bytes of a pending write that are in these records.
+    sealed: usize,
     has_sent_end: bool,
 }
 
@@ -41,7 +47,7 @@ pub(super) fn invalid(error: Error) -> io::Error {
 impl<S: Io, Side> Stream<S, Side> {
     pub(super) fn new(socket: S, records: Records<Side>) -> Self {
         let (partial, spare, outgoing) = (Vec::new(), vec![0; RECORD_MAX + SPARE], Vec::new());
-        Stream { socket, records, partial, spare, unread: 0..0, outgoing, written: 0, has_sent_end: false }
+        Stream { socket, records, partial, spare, unread: 0..0, outgoing, written: 0, sealed: 0, has_sent_end: false }
     }
 
     /// Reads records into a buffer with room for a whole one, and leaves only their data there.
@@ -87,12 +93,14 @@ impl<S: Io, Side> Stream<S, Side> {
         if !self.may_send() {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
+        if self.sealed == 0 {
+            let (data, _later) = OutboundChunks::new(data).split_at(TLS_BUFFER);
+            let len = data.len();
+            self.records.send(data, &mut self.outgoing).map_err(invalid)?;
+            self.sealed = len;
+        }
         ready!(self.poll_sent(context))?;
-        let (data, _later) = OutboundChunks::new(data).split_at(TLS_BUFFER);
-        let len = data.len();
-        self.records.send(data, &mut self.outgoing).map_err(invalid)?;
-        let _rest_with_the_flush = self.poll_sent(context)?;
-        Poll::Ready(Ok(len))
+        Poll::Ready(Ok(std::mem::take(&mut self.sealed)))
     }
 }
 

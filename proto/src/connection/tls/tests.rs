@@ -92,6 +92,18 @@ async fn both_sides_talk_to_rustls_over_narrow_and_wide_sockets() {
 }
 
 #[tokio::test]
+async fn a_write_leaves_nothing_for_the_flush() {
+    let ((mut client, mut node), mut got) = (pair().await, vec![0; WIDE]);
+    let write = async {
+        // The records are a little longer than the socket's room.
+        client.write_all(&vec![7; WIDE]).await.unwrap();
+        assert!(client.outgoing.is_empty());
+    };
+    join!(write, node.read_exact(&mut got)).1.unwrap();
+    assert!(got == vec![7; WIDE]);
+}
+
+#[tokio::test]
 async fn a_key_is_replaced_before_its_limit() {
     let (mut client, mut node) = pair().await;
     (client.records.sending.sequence, node.records.receiving.sequence) = ((1 << 23) - 1, (1 << 23) - 1);
