@@ -24,8 +24,8 @@ use tokio::time::{Instant, Sleep, sleep};
 pub(super) const FRAME: u32 = 256 << 10;
 /// The most bytes that TLS encrypts before it writes them: one frame with its header.
 pub(super) const TLS_BUFFER: usize = FRAME as usize + 1024;
-/// The most bytes that can precede a ping if the socket was full when the ping was due: one frame of HTTP/2, and the
-/// buffer of TLS.
+/// The most bytes that can precede a ping if the socket was full when the ping was due: the frame of HTTP/2 that waits
+/// in the buffer of TLS, and one that overtakes the ping.
 const BEFORE_PING: u64 = FRAME as u64 + TLS_BUFFER as u64 + 1024;
 
 /// The time limits after which a connection counts as lost.
