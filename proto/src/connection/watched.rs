@@ -257,6 +257,15 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_side_that_accepts_no_data_is_lost() {
+        let ((near, _far), data) = (pair().await, vec![7; 64 << 20]);
+        let (mut reads, mut writes) = tokio::io::split(near);
+        let both = async { tokio::join!(reads.read_u8(), writes.write_all(&data)) };
+        let (read, _) = tokio::time::timeout(Duration::from_secs(10), both).await.expect("the read ends");
+        assert_eq!(read.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test]
     async fn a_side_that_accepts_no_data_is_lost_although_nobody_reads() {
         let (mut near, _far) = pair().await;
         let written = tokio::time::timeout(Duration::from_secs(10), near.write_all(&vec![7; 64 << 20])).await;
@@ -279,7 +288,7 @@ mod tests {
     async fn a_slow_link_does_not_count_as_lost() {
         let ((near, mut far), data) = (pair().await, vec![7; 3 << 20]);
         let (mut reads, mut writes) = tokio::io::split(near);
-        let asks = async { tokio::try_join!(reads.read_u8(), writes.write_all(&data)).unwrap() };
+        let asks = async { assert_eq!(tokio::try_join!(reads.read_u8(), writes.write_all(&data)).unwrap().0, 1) };
         tokio::join!(asks, answer_slowly(&mut far, data.len()));
     }
 
