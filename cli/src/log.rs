@@ -18,7 +18,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt};
 
-/// The default levels. fuser warns of every unmount from outside. raft-engine warns of every write to the log that a
+/// The default levels. fuser warns of requests that Baton leaves out. raft-engine warns of every write to the log that a
 /// kill or a power cut tore. Such a write was never acknowledged, and the node finds out by itself whether more is
 /// missing.
 const DEFAULT: &str = "warn,fuser=error,raft_engine::file_pipe_log::pipe_builder=error";

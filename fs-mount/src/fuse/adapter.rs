@@ -4,8 +4,7 @@
 use super::answer::{self, Refuse};
 use super::calls::{ask, change, create, is_mapped, is_synchronous, lookup_name, rename, symlink_target, who, write};
 use super::convert::{
-    Opening, fallocate_how, file_name, lock_type, mknod_kind, opening, permissions, seek_for, set_time, xattr_how,
-    xattr_name,
+    Opening, fallocate_how, file_name, is_exclusive, mknod_kind, opening, seek_for, set_time, xattr_how, xattr_name,
 };
 use super::lock_kind::lock_kind;
 use super::sizes::{Use, Written};
@@ -15,18 +14,16 @@ use baton_core::meta::Answer;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
 use baton_core::mount::{Call, Done, Handle};
-use baton_core::types::Errno;
 use bytes::Bytes;
 use fuser::{
-    BsdFileFlags, CopyFileRangeFlags, FileHandle, Filesystem, FopenFlags, INodeNo, KernelConfig, LockOwner, OpenFlags,
-    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry,
-    ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
+    CopyFileRangeFlags, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, Forget, INodeNo, KernelConfig,
+    LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs,
+    ReplyWrite, ReplyXattr, Request, SecurityContext, Whence, WriteFlags, XattrFlags,
 };
-use std::cell::Cell;
 use std::ffi::OsStr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::time::SystemTime;
 
 /// The handle with which the mount opens its own top folder. It reads nothing there, and as a guest it may lack the right.
 const OWN_HANDLE: FileHandle = FileHandle(u64::MAX);
@@ -64,12 +61,13 @@ impl<C: Caller> Filesystem for Adapter<C> {
         self.call(who, call, Box::new(done));
     }
 
-    /// Goes on polling, because this request comes right after each removal. fuser calls this for each object of a batch.
-    fn forget(&self, request: &Request, _number: INodeNo, _lookups: u64) {
-        thread_local!(static LAST_REQUEST: Cell<u64> = const { Cell::new(0) });
-        if LAST_REQUEST.replace(request.unique().0) != request.unique().0 {
-            self.polling.await_request();
-        }
+    /// Goes on polling, because this request comes right after each removal.
+    fn forget(&self, _request: &Request, _number: INodeNo, _lookups: u64) {
+        self.polling.await_request();
+    }
+
+    fn batch_forget(&self, _request: &Request, _objects: &[Forget]) {
+        self.polling.await_request();
     }
 
     fn getattr(&self, request: &Request, number: INodeNo, fh: Option<FileHandle>, reply: ReplyAttr) {
@@ -87,23 +85,15 @@ impl<C: Caller> Filesystem for Adapter<C> {
         &self,
         request: &Request,
         number: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: fuser::SetAttr,
         fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _kill_suid: bool,
         reply: ReplyAttr,
     ) {
+        let fuser::SetAttr { mode, uid, gid, size, atime, mtime, .. } = changes;
         let op = SetAttr {
             ino: self.root.ino(number),
-            mode: mode.map(permissions),
+            mode: mode.map(|mode| mode.bits()),
             uid,
             gid,
             size,
@@ -123,20 +113,33 @@ impl<C: Caller> Filesystem for Adapter<C> {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        kind: FileType,
+        mode: Mode,
+        umask: Mode,
         rdev: u32,
+        _owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let call = file_name(name).and_then(|name| {
-            let (kind, mode) = (mknod_kind(mode)?, permissions(mode & !umask));
+            let (kind, mode) = (mknod_kind(kind)?, (mode - umask).bits());
             Ok(change(Mknod { dir: self.root.ino(parent), name, kind, mode, rdev }))
         });
         self.carry_kept(request, call, reply, answer::entry);
     }
 
-    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
-        let mode = permissions(mode & !umask);
+    fn mkdir(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        umask: Mode,
+        _owner: Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
+        let mode = (mode - umask).bits();
         let call = file_name(name).map(|name| change(Mkdir { dir: self.root.ino(parent), name, mode }));
         self.carry_kept(request, call, reply, answer::entry);
     }
@@ -151,7 +154,16 @@ impl<C: Caller> Filesystem for Adapter<C> {
         self.carry(request, call, reply, answer::empty);
     }
 
-    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
+    fn symlink(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        _owner: Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let call = file_name(name)
             .and_then(|name| Ok(change(Symlink { dir: self.root.ino(parent), name, target: symlink_target(target)? })));
         self.carry_kept(request, call, reply, answer::entry);
@@ -165,6 +177,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         new_parent: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let call = rename(self.root.ino(parent), name, self.root.ino(new_parent), new_name, flags.bits());
@@ -177,7 +190,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         self.carry_kept(request, call, reply, answer::entry);
     }
 
-    fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, _kill_suid: bool, reply: ReplyOpen) {
         let Opening { read, write, exec } = opening(flags.0);
         let call = Ok(Call::Open { ino: self.root.ino(number), read, write, exec });
         let parallel = self.parallel_writes;
@@ -189,13 +202,16 @@ impl<C: Caller> Filesystem for Adapter<C> {
         request: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        flags: i32,
+        mode: Mode,
+        umask: Mode,
+        flags: OpenFlags,
+        _kill_suid: bool,
+        _owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let parallel = self.parallel_writes;
-        let call = create(self.root.ino(parent), name, permissions(mode & !umask), flags);
+        let call = create(self.root.ino(parent), name, (mode - umask).bits(), flags.0);
         self.carry_kept(request, call, reply, move |reply, result, kept| {
             answer::created(reply, result, kept, parallel)
         });
@@ -259,18 +275,12 @@ impl<C: Caller> Filesystem for Adapter<C> {
         owner: LockOwner,
         start: u64,
         end: u64,
-        typ: i32,
-        _pid: u32,
+        how: LockType,
         reply: ReplyLock,
     ) {
-        let call = lock_type(typ).map(|exclusive| Call::GetLock {
-            ino: self.root.ino(number),
-            owner: owner.0,
-            start,
-            end,
-            exclusive,
-        });
-        self.carry(request, call, reply, answer::locked_by);
+        let call =
+            Call::GetLock { ino: self.root.ino(number), owner: owner.0, start, end, exclusive: is_exclusive(how) };
+        self.carry(request, Ok(call), reply, answer::locked_by);
     }
 
     fn setlk(
@@ -281,17 +291,17 @@ impl<C: Caller> Filesystem for Adapter<C> {
         owner: LockOwner,
         start: u64,
         end: u64,
-        typ: i32,
+        how: LockType,
         pid: u32,
         sleep: bool,
         reply: ReplyEmpty,
     ) {
         let (ino, handle, owner, kind) = (self.root.ino(number), Handle(fh.0), owner.0, lock_kind(request.pid()));
-        let call = lock_type(typ).map(|exclusive| match exclusive {
+        let call = match is_exclusive(how) {
             Some(exclusive) => Call::Lock { ino, handle, owner, kind, pid, start, end, exclusive, wait: sleep },
             None => Call::Unlock { ino, owner, kind, start, end },
-        });
-        self.carry(request, call, reply, answer::empty);
+        };
+        self.carry(request, Ok(call), reply, answer::empty);
     }
 
     fn fsync(&self, request: &Request, number: INodeNo, _fh: FileHandle, _datasync: bool, reply: ReplyEmpty) {
@@ -363,8 +373,9 @@ impl<C: Caller> Filesystem for Adapter<C> {
         number: INodeNo,
         name: &OsStr,
         value: &[u8],
-        flags: i32,
+        flags: XattrFlags,
         _position: u32,
+        _kill_sgid: bool,
         reply: ReplyEmpty,
     ) {
         self.carry_in_room(request, value.len(), reply, answer::empty, || {
@@ -394,7 +405,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _fh: FileHandle,
         offset: u64,
         len: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let call = fallocate_how(mode)
@@ -402,12 +413,17 @@ impl<C: Caller> Filesystem for Adapter<C> {
         self.carry(request, call, reply, answer::empty);
     }
 
-    fn lseek(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
-        // Before the start there is neither data nor a hole.
-        let offset = u64::try_from(offset).map_err(|_| Errno::ENXIO);
-        let call =
-            offset.and_then(|offset| Ok(ask(Seek { ino: self.root.ino(number), offset, what: seek_for(whence)? })));
-        self.carry(request, call, reply, answer::offset);
+    fn lseek(
+        &self,
+        request: &Request,
+        number: INodeNo,
+        _fh: FileHandle,
+        offset: u64,
+        whence: Whence,
+        reply: ReplyLseek,
+    ) {
+        let call = ask(Seek { ino: self.root.ino(number), offset, what: seek_for(whence) });
+        self.carry(request, Ok(call), reply, answer::offset);
     }
 
     fn copy_file_range(
@@ -421,7 +437,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         to_offset: u64,
         len: u64,
         _flags: CopyFileRangeFlags,
-        reply: ReplyWrite,
+        reply: ReplyCopyFileRange,
     ) {
         // A short copy is a valid answer: the program asks again for the rest.
         let len = len.min(COPY_MAX);

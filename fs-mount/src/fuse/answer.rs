@@ -1,6 +1,6 @@
 //! Turns a [`Done`] into the reply that the kernel waits for.
 
-use super::convert::{GENERATION, KEPT, READ_LOCK, UNLOCKED, WRITE_LOCK, errno, file_attr, no_object};
+use super::convert::{GENERATION, KEPT, errno, file_attr, no_object};
 use super::kernel::Kept;
 use crate::clock;
 use baton_core::limits::NAME_MAX;
@@ -9,9 +9,10 @@ use baton_core::mount::{Done, Pages};
 use baton_core::types::Errno;
 use bytes::Bytes;
 use fuser::{
-    FileHandle, FopenFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty,
-    ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
+    FileHandle, FopenFlags, LockType, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData, ReplyDirectory,
+    ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
 };
+use std::io::IoSlice;
 use std::time::Duration;
 
 /// The flags for a file that the kernel may not cache. With direct I/O, all reads and writes come to the mount.
@@ -45,6 +46,7 @@ macro_rules! can_refuse {
 
 can_refuse!(
     ReplyAttr,
+    ReplyCopyFileRange,
     ReplyCreate,
     ReplyData,
     ReplyDirectory,
@@ -142,9 +144,8 @@ pub(super) fn opened_dir(reply: ReplyOpen, done: Done) {
 pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, kept: Kept, is_parallel: bool) {
     match result {
         Ok(Done::Opened { handle, attr }) => {
-            // fuser takes one time for the name and the attributes.
-            let time = left(kept.entry.min(kept.attr));
-            reply.created(&time, &file_attr(&attr), GENERATION, FileHandle(handle.0), flags(Pages::No, is_parallel));
+            let (handle, flags) = (FileHandle(handle.0), flags(Pages::No, is_parallel));
+            reply.created_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), GENERATION, handle, flags);
         }
         Ok(other) => unexpected(reply, &other),
         Err(Errno::ELOOP | Errno::ENXIO) => reply.refuse(Errno::ESTALE),
@@ -152,44 +153,33 @@ pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, kept: Kep
     }
 }
 
-/// Replies with data. fuser takes one contiguous buffer, so the data is copied only if it came in several pieces.
 pub(super) fn data(reply: ReplyData, done: Done) {
     match done {
-        Done::Data(pieces) => match pieces.as_slice() {
-            [piece] => reply.data(piece),
-            pieces => reply.data(&pieces.concat()),
-        },
+        Done::Data(pieces) => reply.data_vectored(&Vec::from_iter(pieces.iter().map(|piece| IoSlice::new(piece)))),
         other => unexpected(reply, &other),
     }
 }
 
 pub(super) fn written(reply: ReplyWrite, done: Done) {
     match done {
-        Done::Written { len, .. } => count(reply, len),
+        Done::Written { len, .. } => match u32::try_from(len) {
+            Ok(len) => reply.written(len),
+            Err(_) => reply.refuse(Errno::EIO),
+        },
         other => unexpected(reply, &other),
     }
 }
 
-pub(super) fn copied(reply: ReplyWrite, done: Done) {
+pub(super) fn copied(reply: ReplyCopyFileRange, done: Done) {
     match done {
-        Done::Answer(Answer::Copied(len)) => count(reply, len),
+        Done::Answer(Answer::Copied(len)) => reply.copied(len),
         other => unexpected(reply, &other),
-    }
-}
-
-fn count(reply: ReplyWrite, len: u64) {
-    match u32::try_from(len) {
-        Ok(len) => reply.written(len),
-        Err(_) => reply.refuse(Errno::EIO),
     }
 }
 
 pub(super) fn offset(reply: ReplyLseek, done: Done) {
     match done {
-        Done::Answer(Answer::Offset(offset)) => match i64::try_from(offset) {
-            Ok(offset) => reply.offset(offset),
-            Err(_) => reply.refuse(Errno::EOVERFLOW),
-        },
+        Done::Answer(Answer::Offset(offset)) => reply.offset(offset),
         other => unexpected(reply, &other),
     }
 }
@@ -214,10 +204,10 @@ fn fit(reply: ReplyXattr, bytes: &Bytes, room: u32) {
 /// Replies with the lock that is in the way, or that there is none.
 pub(super) fn locked_by(reply: ReplyLock, done: Done) {
     match done {
-        Done::Answer(Answer::LockedBy(None)) => reply.locked(0, 0, UNLOCKED, 0),
+        Done::Answer(Answer::LockedBy(None)) => reply.locked(0, 0, LockType::Unlock, 0),
         Done::Answer(Answer::LockedBy(Some(lock))) => {
             let end = lock.end.min(i64::MAX as u64);
-            reply.locked(lock.start, end, if lock.exclusive { WRITE_LOCK } else { READ_LOCK }, lock.pid);
+            reply.locked(lock.start, end, if lock.exclusive { LockType::Write } else { LockType::Read }, lock.pid);
         }
         other => unexpected(reply, &other),
     }

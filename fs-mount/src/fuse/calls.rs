@@ -15,7 +15,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 pub(super) fn who(request: &Request) -> Who {
-    Who { uid: request.uid(), gid: request.gid(), pid: request.pid() }
+    // The ids are missing only if the kernel asks for itself, or with idmapped mounts, which are not asked for.
+    let [uid, gid] = [request.uid(), request.gid()].map(|id| id.unwrap_or(u32::MAX));
+    Who { uid, gid, pid: request.pid() }
 }
 
 pub(super) fn ask(query: impl Into<Query>) -> Call {

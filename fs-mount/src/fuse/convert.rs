@@ -2,8 +2,8 @@
 
 use baton_core::meta::ops::{FallocateHow, RenameHow, SeekFor, SetTime, XattrHow};
 use baton_core::types::{Attr, Errno, Kind, Name, Stamp, XattrName};
-use fuser::{FileAttr, FileType, Generation, INodeNo, TimeOrNow};
-use rustix::fs::{FallocateFlags, OFlags, RenameFlags, XattrFlags};
+use fuser::{FallocateFlags, FileAttr, FileType, Generation, INodeNo, LockType, TimeOrNow, Whence, XattrFlags};
+use rustix::fs::{OFlags, RenameFlags};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -22,19 +22,9 @@ const BLOCK: u32 = 128 * 1024;
 /// The flag of an `open` for `execve` (FMODE_EXEC in the kernel). Programs do not know this flag.
 const OPENED_TO_EXEC: u32 = 0x20;
 
-/// `F_RDLCK`, `F_WRLCK` and `F_UNLCK`.
-pub(super) const READ_LOCK: i32 = 0;
-pub(super) const WRITE_LOCK: i32 = 1;
-pub(super) const UNLOCKED: i32 = 2;
-
 /// Returns whether a lock is to be exclusive, or `None` if it is to be released.
-pub(super) fn lock_type(typ: i32) -> Result<Option<bool>, Errno> {
-    match typ {
-        READ_LOCK => Ok(Some(false)),
-        WRITE_LOCK => Ok(Some(true)),
-        UNLOCKED => Ok(None),
-        _ => Err(Errno::EINVAL),
-    }
+pub(super) fn is_exclusive(how: LockType) -> Option<bool> {
+    (how != LockType::Unlock).then_some(how == LockType::Write)
 }
 
 pub(super) fn file_name(name: &OsStr) -> Result<Name, Errno> {
@@ -65,23 +55,16 @@ pub(super) fn file_type(kind: Kind) -> FileType {
     }
 }
 
-/// Returns the kind of object that `mknod` is to make, from the type bits of its mode. No type bits stand for a regular
-/// file.
-pub(super) fn mknod_kind(mode: u32) -> Result<Kind, Errno> {
-    match rustix::fs::FileType::from_raw_mode(mode) {
-        rustix::fs::FileType::RegularFile => Ok(Kind::File),
-        rustix::fs::FileType::Fifo => Ok(Kind::Fifo),
-        rustix::fs::FileType::Socket => Ok(Kind::Socket),
-        rustix::fs::FileType::CharacterDevice => Ok(Kind::CharDevice),
-        rustix::fs::FileType::BlockDevice => Ok(Kind::BlockDevice),
-        _ if mode & !0o7777 == 0 => Ok(Kind::File),
-        _ => Err(Errno::EINVAL),
+/// Returns the kind of object that `mknod` is to make.
+pub(super) fn mknod_kind(kind: FileType) -> Result<Kind, Errno> {
+    match kind {
+        FileType::RegularFile => Ok(Kind::File),
+        FileType::NamedPipe => Ok(Kind::Fifo),
+        FileType::Socket => Ok(Kind::Socket),
+        FileType::CharDevice => Ok(Kind::CharDevice),
+        FileType::BlockDevice => Ok(Kind::BlockDevice),
+        FileType::Directory | FileType::Symlink => Err(Errno::EINVAL),
     }
-}
-
-/// Returns the permission bits of a mode, with setuid, setgid and sticky.
-pub(super) fn permissions(mode: u32) -> u16 {
-    (mode & 0o7777) as u16
 }
 
 pub(super) fn file_attr(attr: &Attr) -> FileAttr {
@@ -135,18 +118,14 @@ fn system_time(stamp: Stamp) -> SystemTime {
     whole.and_then(|t| t.checked_add(Duration::from_nanos(stamp.nanos.into()))).unwrap_or(UNIX_EPOCH)
 }
 
-/// Converts a time that the kernel wants to set. If the seconds are negative, fuser turns `secs + nanos` into "`-secs`
-/// and `nanos` before 1970", which is another moment. This function reverses that mistake, and returns the time that
-/// the kernel sent.
+/// Converts a time that the kernel wants to set.
 pub(super) fn set_time(time: TimeOrNow) -> SetTime {
     let TimeOrNow::SpecificTime(time) = time else { return SetTime::Now };
-    SetTime::At(match time.duration_since(UNIX_EPOCH) {
-        Ok(after) => Stamp::new(i64::try_from(after.as_secs()).unwrap_or(i64::MAX), after.subsec_nanos()),
-        Err(before) => {
-            let before = before.duration();
-            Stamp::new(0i64.saturating_sub_unsigned(before.as_secs()), before.subsec_nanos())
-        }
-    })
+    let nanos = match time.duration_since(UNIX_EPOCH) {
+        Ok(after) => after.as_nanos() as i128,
+        Err(before) => -(before.duration().as_nanos() as i128),
+    };
+    SetTime::At(Stamp::from_nanos(nanos))
 }
 
 /// The access for which a file is opened.
@@ -187,34 +166,30 @@ pub(super) fn rename_how(flags: u32) -> Result<RenameHow, Errno> {
     }
 }
 
-pub(super) fn xattr_how(flags: i32) -> Result<XattrHow, Errno> {
-    match XattrFlags::from_bits(flags as u32) {
-        Some(f) if f.is_empty() => Ok(XattrHow::Either),
-        Some(XattrFlags::CREATE) => Ok(XattrHow::Create),
-        Some(XattrFlags::REPLACE) => Ok(XattrHow::Replace),
+pub(super) fn xattr_how(flags: XattrFlags) -> Result<XattrHow, Errno> {
+    match flags {
+        XattrFlags::XATTR_CREATE => Ok(XattrHow::Create),
+        XattrFlags::XATTR_REPLACE => Ok(XattrHow::Replace),
+        _ if flags.is_empty() => Ok(XattrHow::Either),
         _ => Err(Errno::EINVAL),
     }
 }
 
 /// Returns the kind of `fallocate`, and whether the file keeps its length.
-pub(super) fn fallocate_how(mode: i32) -> Result<(FallocateHow, bool), Errno> {
-    let flags = FallocateFlags::from_bits_retain(mode as u32);
-    let keep_size = flags.contains(FallocateFlags::KEEP_SIZE);
-    match flags - FallocateFlags::KEEP_SIZE {
+pub(super) fn fallocate_how(flags: FallocateFlags) -> Result<(FallocateHow, bool), Errno> {
+    let keep_size = flags.contains(FallocateFlags::FALLOC_FL_KEEP_SIZE);
+    match flags - FallocateFlags::FALLOC_FL_KEEP_SIZE {
         rest if rest.is_empty() => Ok((FallocateHow::Allocate, keep_size)),
-        FallocateFlags::ZERO_RANGE => Ok((FallocateHow::ZeroRange, keep_size)),
-        FallocateFlags::PUNCH_HOLE if keep_size => Ok((FallocateHow::PunchHole, true)),
+        FallocateFlags::FALLOC_FL_ZERO_RANGE => Ok((FallocateHow::ZeroRange, keep_size)),
+        FallocateFlags::FALLOC_FL_PUNCH_HOLE if keep_size => Ok((FallocateHow::PunchHole, true)),
         _ => Err(Errno::EOPNOTSUPP),
     }
 }
 
-pub(super) fn seek_for(whence: i32) -> Result<SeekFor, Errno> {
-    const SEEK_DATA: i32 = 3;
-    const SEEK_HOLE: i32 = 4;
+pub(super) fn seek_for(whence: Whence) -> SeekFor {
     match whence {
-        SEEK_DATA => Ok(SeekFor::Data),
-        SEEK_HOLE => Ok(SeekFor::Hole),
-        _ => Err(Errno::EINVAL),
+        Whence::Data => SeekFor::Data,
+        Whence::Hole => SeekFor::Hole,
     }
 }
 
@@ -225,16 +200,9 @@ mod tests {
     #[test]
     fn times_before_1970_go_there_and_back() {
         for stamp in [Stamp::new(0, 0), Stamp::new(-1, 999_999_999), Stamp::new(-2, 800_000_000), Stamp::new(-5, 0)] {
-            let told = system_time(stamp);
-            let nanos = match told.duration_since(UNIX_EPOCH) {
-                Ok(after) => after.as_nanos() as i128,
-                Err(before) => -(before.duration().as_nanos() as i128),
-            };
-            assert_eq!(nanos, stamp.as_nanos());
+            assert_eq!(set_time(TimeOrNow::SpecificTime(system_time(stamp))), SetTime::At(stamp));
         }
-        // fuser passes on -2 s + 0.8 s as 2.8 s before 1970.
-        let handed = UNIX_EPOCH - Duration::new(2, 800_000_000);
-        assert_eq!(set_time(TimeOrNow::SpecificTime(handed)), SetTime::At(Stamp::new(-2, 800_000_000)));
+        assert_eq!(system_time(Stamp::new(-2, 800_000_000)), UNIX_EPOCH - Duration::from_millis(1_200));
     }
 
     #[test]
@@ -253,6 +221,7 @@ mod tests {
 
     #[test]
     fn a_hole_is_punched_only_where_the_size_is_kept() {
+        let fallocate_how = |mode| fallocate_how(FallocateFlags::from_bits_retain(mode));
         assert_eq!(fallocate_how(0), Ok((FallocateHow::Allocate, false)));
         assert_eq!(fallocate_how(1), Ok((FallocateHow::Allocate, true)));
         assert_eq!(fallocate_how(2), Err(Errno::EOPNOTSUPP));
@@ -275,11 +244,10 @@ mod tests {
     }
 
     #[test]
-    fn mknod_makes_what_its_mode_says() {
-        assert_eq!(mknod_kind(0o644), Ok(Kind::File));
-        assert_eq!(mknod_kind(0o100644), Ok(Kind::File));
-        assert_eq!(mknod_kind(0o010644), Ok(Kind::Fifo));
-        assert_eq!(mknod_kind(0o060644), Ok(Kind::BlockDevice));
-        assert_eq!(mknod_kind(0o040644), Err(Errno::EINVAL));
+    fn mknod_makes_all_kinds_but_directories_and_links() {
+        for kind in [Kind::File, Kind::Fifo, Kind::Socket, Kind::CharDevice, Kind::BlockDevice] {
+            assert_eq!(mknod_kind(file_type(kind)), Ok(kind));
+        }
+        assert_eq!([FileType::Directory, FileType::Symlink].map(mknod_kind), [Err(Errno::EINVAL); 2]);
     }
 }

@@ -46,6 +46,8 @@ pub(super) fn ask_for(config: &mut KernelConfig) -> bool {
             Err(_) => tracing::warn!("this kernel lacks a feature of FUSE: {wanted:?}"),
         }
     }
+    // The kernel would send the parts of one long O_DIRECT write at once, and an append could get them out of order.
+    config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
     // Both values are within fuser's limits. If a later fuser refuses them, its defaults will do.
     let _previous = config.set_max_write(WRITE_MAX);
     let _previous = config.set_max_background(BACKGROUND_MAX);

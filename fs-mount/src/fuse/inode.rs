@@ -2,7 +2,7 @@
 //! its kernel has, and makes the kernel ask again.
 
 use super::Root;
-use super::convert::{GENERATION, permissions};
+use super::convert::GENERATION;
 use super::procfs::leads_to;
 use crate::poison::unpoisoned;
 use baton_core::types::{Attr, Ino};
@@ -48,7 +48,7 @@ pub(super) struct Attributes {
 
 impl From<&Attr> for Attributes {
     fn from(attr: &Attr) -> Attributes {
-        Attributes { rights: (permissions(attr.mode.into()), attr.uid, attr.gid), size: attr.size }
+        Attributes { rights: (attr.mode & 0o7777, attr.uid, attr.gid), size: attr.size }
     }
 }
 
@@ -144,7 +144,7 @@ impl Inode {
 
     fn stat(&self, how: AtFlags) -> io::Result<Attributes> {
         let its = statx(&self.descriptor, "", AtFlags::EMPTY_PATH | how, StatxFlags::BASIC_STATS)?;
-        Ok(Attributes { rights: (permissions(its.stx_mode.into()), its.stx_uid, its.stx_gid), size: its.stx_size })
+        Ok(Attributes { rights: (its.stx_mode & 0o7777, its.stx_uid, its.stx_gid), size: its.stx_size })
     }
 }
 

@@ -54,8 +54,7 @@ impl Page for ReplyDirectoryPlus {
     fn is_full_for(&mut self, entry: &DirEntry, kept: Duration) -> Result<bool, Errno> {
         let attr = entry.attr.as_ref().ok_or(Errno::EIO)?;
         let name = OsStr::from_bytes(entry.name.as_bytes());
-        let ino = INodeNo(entry.ino.0);
-        Ok(self.add(ino, entry.cookie.0, name, &kept, &file_attr(attr), GENERATION))
+        Ok(self.add(entry.cookie.0, name, &kept, &file_attr(attr), GENERATION))
     }
 
     fn send(self) {
@@ -87,7 +86,7 @@ impl Dots for ReplyDirectory {
 impl Dots for ReplyDirectoryPlus {
     fn add_dots(&mut self, dir: Ino, after: u64) {
         for (cookie, name, ino) in dots(dir, after) {
-            self.add(INodeNo(ino.0), cookie, name, &KEPT, &file_attr(&some_directory(ino)), GENERATION);
+            self.add(cookie, name, &KEPT, &file_attr(&some_directory(ino)), GENERATION);
         }
     }
 }
@@ -114,7 +113,7 @@ pub(super) fn some_directory(ino: Ino) -> Attr {
     }
 }
 
-/// The number of entries that are asked for with the next page. fuser does not show the size of the kernel's buffer, which
+/// The number of entries that are asked for with the next page. It depends on their names and on the kernel's buffer, which
 /// has only 4 KiB in Linux 6.12. An entry that does not fit costs work, and its recall has to wait for its time.
 #[derive(Clone)]
 pub(super) struct Capacity(Arc<AtomicU32>);

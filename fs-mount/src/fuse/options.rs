@@ -30,13 +30,12 @@ pub struct MountOptions {
 impl MountOptions {
     pub(super) fn config(&self, threads: usize) -> Config {
         use MountOption::{
-            CUSTOM, DefaultPermissions, Dev, Exec, FSName, NoAtime, NoDev, NoExec, NoSuid, RO, RW, Suid,
+            DefaultPermissions, Dev, Exec, FSName, NoAtime, NoDev, NoExec, NoSuid, RO, RW, Subtype, Suid,
         };
         let mut config = Config::default();
         config.mount_options = vec![
-            FSName(self.source_name()),
-            // fuser has an option for the subtype, but does not pass it to the kernel when mounting without the helper.
-            CUSTOM("subtype=baton".into()),
+            FSName(if self.source.is_empty() { "baton".into() } else { self.source.clone() }),
+            Subtype("baton".into()),
             // The kernel checks permissions, too, by the attributes in its cache. Otherwise nothing would check who
             // opens a pipe, a socket or a device, and the kernel would not see the sticky bit, on which
             // `fs.protected_symlinks` and the like depend.
@@ -51,14 +50,5 @@ impl MountOptions {
         config.n_threads = Some(threads.max(1));
         config.clone_fd = true;
         config
-    }
-
-    fn source_name(&self) -> String {
-        match self.source.as_str() {
-            "" => "baton".into(),
-            source if is_root() => source.into(),
-            // The helper that mounts for other users takes all options as one text, with commas between them.
-            source => source.replace(',', "\\,"),
-        }
     }
 }

@@ -11,9 +11,10 @@
 //! files (`*.slices`) get no answer, and the kernel never keeps pages of these files. All else goes on.
 
 use fuser::{
-    BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo,
-    InitFlags, KernelConfig, LockOwner, MountOption, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, InitFlags,
+    KernelConfig, LockOwner, Mode, MountOption, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr,
+    TimeOrNow, WriteFlags,
 };
 use std::collections::{BTreeMap, HashMap};
 use std::ffi::{OsStr, OsString};
@@ -92,11 +93,11 @@ impl State {
         Ok(self.node(INodeNo(ino))?.attr)
     }
 
-    fn make(&mut self, request: &Request, dir: INodeNo, name: &OsStr, kind: FileType, mode: u32) -> Outcome<FileAttr> {
+    fn make(&mut self, owner: Owner, dir: INodeNo, name: &OsStr, kind: FileType, mode: Mode) -> Outcome<FileAttr> {
         if self.node(dir)?.entries.contains_key(name) {
             return Err(Errno::EEXIST);
         }
-        let attr = self.add(kind, (mode & 0o7777) as u16, (request.uid(), request.gid()));
+        let attr = self.add(kind, mode.bits(), (owner.uid, owner.gid));
         self.node(dir)?.entries.insert(name.into(), (attr.ino.0, kind));
         self.node(attr.ino)?.is_segment = name.as_encoded_bytes().ends_with(b".slices");
         Ok(attr)
@@ -218,20 +219,12 @@ impl Filesystem for Memfs {
         &self,
         _request: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _kill_suid: bool,
         reply: ReplyAttr,
     ) {
+        let SetAttr { mode, uid, gid, size, atime, mtime, .. } = changes;
         let mut state = self.state();
         if let Some(Err(errno)) = size.map(|size| state.resize(ino, size)) {
             return reply.error(errno);
@@ -240,7 +233,7 @@ impl Filesystem for Memfs {
             Ok(node) => &mut node.attr,
             Err(errno) => return reply.error(errno),
         };
-        attr.perm = mode.map_or(attr.perm, |mode| (mode & 0o7777) as u16);
+        attr.perm = mode.map_or(attr.perm, |mode| mode.bits());
         attr.uid = uid.unwrap_or(attr.uid);
         attr.gid = gid.unwrap_or(attr.gid);
         attr.atime = atime.map_or(attr.atime, moment);
@@ -249,8 +242,18 @@ impl Filesystem for Memfs {
         reply.attr(&KEPT, attr);
     }
 
-    fn mkdir(&self, request: &Request, dir: INodeNo, name: &OsStr, mode: u32, _umask: u32, reply: ReplyEntry) {
-        entry(reply, self.state().make(request, dir, name, FileType::Directory, mode));
+    fn mkdir(
+        &self,
+        _request: &Request,
+        dir: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _umask: Mode,
+        owner: Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
+        entry(reply, self.state().make(owner, dir, name, FileType::Directory, mode));
     }
 
     fn unlink(&self, _request: &Request, dir: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -269,6 +272,7 @@ impl Filesystem for Memfs {
         new_dir: INodeNo,
         new_name: &OsStr,
         flags: RenameFlags,
+        _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         match flags.is_empty() {
@@ -277,21 +281,24 @@ impl Filesystem for Memfs {
         }
     }
 
-    fn open(&self, _request: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _request: &Request, ino: INodeNo, _flags: OpenFlags, _kill_suid: bool, reply: ReplyOpen) {
         reply.opened(FileHandle(0), self.open_flags(ino));
     }
 
     fn create(
         &self,
-        request: &Request,
+        _request: &Request,
         dir: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
-        _flags: i32,
+        mode: Mode,
+        _umask: Mode,
+        _flags: OpenFlags,
+        _kill_suid: bool,
+        owner: Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        let made = self.state().make(request, dir, name, FileType::RegularFile, mode);
+        let made = self.state().make(owner, dir, name, FileType::RegularFile, mode);
         match made {
             Ok(attr) => reply.created(&KEPT, &attr, GENERATION, FileHandle(0), self.open_flags(attr.ino)),
             Err(errno) => reply.error(errno),
