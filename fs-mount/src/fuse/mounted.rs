@@ -26,6 +26,8 @@ const RELEASED_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Mounted {
     path: PathBuf,
+    /// The number of the device, which tells this mount from a later one at the same path.
+    device: Option<String>,
     end: Arc<End>,
 }
 
@@ -40,7 +42,7 @@ struct End {
 /// mount in the way is removed, because nobody can use it any more.
 pub fn prepare(mountpoint: &Path, options: &MountOptions) -> Result<PathBuf, MountError> {
     while let Some(path) = mountinfo::dead_mount(mountpoint) {
-        Mounted { path: path.clone(), end: Arc::default() }.detach()?;
+        Mounted { path: path.clone(), device: mountinfo::device_of(&path), end: Arc::default() }.detach()?;
         tracing::warn!("removed the dead mount at {}, whose process was killed", path.display());
     }
     let path = check::mountpoint(mountpoint, options)?;
@@ -68,7 +70,8 @@ pub fn mount<C: Caller>(
     caller
         .mounted(Device { file: device()?, root, expires_names, replies: Arc::downgrade(&sizes) as _ })
         .map_err(failed)?;
-    if let Some(number) = mountinfo::device_of(&path) {
+    let number = mountinfo::device_of(&path);
+    if let Some(number) = number.clone() {
         read_further_ahead(&number);
         inodes.set_place(path.clone(), number.clone());
         if let Some(group) = group_commit {
@@ -79,7 +82,7 @@ pub fn mount<C: Caller>(
     let told = end.clone();
     let serve = move || told.tell(session.run());
     std::thread::Builder::new().name("baton-fuse".into()).spawn(serve).map_err(failed)?;
-    Ok(Mounted { path, end })
+    Ok(Mounted { path, device: number, end })
 }
 
 /// Lets the kernel read further ahead than its default of 128 KiB. Only root may do so; the mounts of others keep the
@@ -127,7 +130,9 @@ impl Mounted {
 
     /// Whether this mount is gone. Another program may have unmounted it, and mounted something else in its place.
     fn is_over(&self) -> bool {
-        self.end.is_told_within(Duration::ZERO) || !mountinfo::is_mounted(&self.path)
+        self.end.is_told_within(Duration::ZERO)
+            || self.device.is_none()
+            || mountinfo::device_of(&self.path) != self.device
     }
 
     fn take_away(&self, lazily: bool) -> Result<(), MountError> {

@@ -152,12 +152,7 @@ pub(super) fn dead_mount(path: &Path) -> Option<PathBuf> {
     // The path itself cannot be resolved, only its parent.
     let path = std::path::absolute(path).ok()?;
     let path = path.parent()?.canonicalize().ok()?.join(path.file_name()?);
-    is_mounted(&path).then_some(path)
-}
-
-/// Whether there is a Baton mount at a path now.
-pub(super) fn is_mounted(path: &Path) -> bool {
-    device_of(path).is_some()
+    device_of(&path).map(|_| path)
 }
 
 /// Returns the device number of the Baton mount at a path.

@@ -1,6 +1,9 @@
 //! Sub-folders as the roots of mounts, and the helper of mount(8). `deploy/check/install` tries fstab and systemd.
 
-use baton_tests::harness::{Cluster, Mount, baton, folder, sh, try_sh, with_baton};
+use baton_tests::harness::{Cluster, Mount, baton, folder, is_root, sh, try_sh, with_baton};
+use rustix::process::Signal;
+use std::fs::File;
+use std::time::Duration;
 
 #[test]
 fn a_sub_folder_is_mounted_and_its_caches_are_never_old() {
@@ -49,4 +52,23 @@ fn the_helper_takes_the_arguments_of_mount_and_ends_with_its_codes() {
     assert!(options.contains("noexec"), "{options}");
     let line = run("baton mount --fstab a,b '/mnt/x y' -o ro").out.replace(",x-systemd.automount", "");
     assert_eq!(line, "a,b:/ /mnt/x\\040y baton _netdev,nofail,ro 0 0\n");
+}
+
+#[test]
+fn a_mount_that_ends_leaves_its_successor_at_the_same_path() {
+    let (cluster, here) = (Cluster::start(), folder("successor"));
+    let baton = with_baton(cluster.address(1));
+    let detach = if is_root() { "umount -l" } else { "fusermount3 -uz" };
+    for is_signalled in [false, true] {
+        let mut old = cluster.mount();
+        let (inside, at) = (File::create(old.path("f")).unwrap(), old.dir().display().to_string());
+        sh(&here, &format!("{baton}{detach} {at}; baton mount --background {at}"));
+        if is_signalled {
+            old.process().signal(Signal::TERM)
+        } else {
+            drop(inside)
+        }
+        old.process().wait_for_end(Duration::from_secs(30));
+        sh(&here, &format!("test -e {at}/f && {detach} {at}"));
+    }
 }
