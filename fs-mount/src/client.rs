@@ -8,7 +8,7 @@
 mod log;
 
 use crate::clock;
-use crate::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, groups_of, is_signalled};
+use crate::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, groups_of};
 use crate::link::{Link, OnParts, OnPlaced};
 use crate::metrics::{Counting, Metrics};
 use crate::poison::unpoisoned;
@@ -454,22 +454,6 @@ impl Client {
     }
 }
 
-impl Client {
-    /// Interrupts the waiting calls of programs that were signalled. fuser does not pass on the kernel's FUSE_INTERRUPT
-    /// requests, so each program is looked up in /proc. The lookups may take long, so no mutex is held meanwhile. If a
-    /// call has ended by then, the interrupt has no effect.
-    fn interrupt_signalled(self: &Arc<Self>, is_signalled: impl Fn(u32) -> bool) {
-        let waiting: Vec<(CallId, u32)> = {
-            let calls = self.calls();
-            let waiting = calls.iter().filter(|(_, waiting)| waiting.interruptible);
-            waiting.map(|(id, waiting)| (*id, waiting.who.pid)).collect()
-        };
-        for (call, _) in waiting.into_iter().filter(|(_, pid)| is_signalled(*pid)) {
-            self.drive(Input::Interrupt { call });
-        }
-    }
-}
-
 impl Forgetting for Weak<Client> {
     fn begin_to_forget(&self, ino: Ino, part: Part) -> Option<Vec<Part>> {
         self.upgrade()?.lock().begin_to_forget(ino, part)
@@ -488,6 +472,14 @@ pub struct Calls(pub Arc<Client>);
 impl Caller for Calls {
     fn call(&self, who: Who, call: Call, done: OnDone) {
         self.0.begin(who, call, done);
+    }
+
+    fn interrupt(&self, request: u64) -> bool {
+        let is_meant = |waiting: &Waiting| waiting.interruptible && waiting.who.request == request;
+        let meant = self.0.calls().iter().find_map(|(call, waiting)| is_meant(waiting).then_some(*call));
+        let Some(call) = meant else { return false };
+        self.0.drive(Input::Interrupt { call });
+        true
     }
 
     fn is_trivial_close(&self, ino: Ino, handle: Handle) -> bool {
@@ -516,7 +508,6 @@ fn tick(client: Weak<Client>) {
     let ticking = move || {
         while let Some(client) = client.upgrade() {
             client.drive(Input::Tick);
-            client.interrupt_signalled(is_signalled);
             client.pause();
         }
     };
@@ -524,6 +515,3 @@ fn tick(client: Weak<Client>) {
         tracing::error!("cannot start the mount's clock: {error}");
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -19,7 +19,7 @@ use fuser::{
     CopyFileRangeFlags, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, Forget, INodeNo, KernelConfig,
     LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData,
     ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs,
-    ReplyWrite, ReplyXattr, Request, SecurityContext, Whence, WriteFlags, XattrFlags,
+    ReplyWrite, ReplyXattr, Request, RequestId, SecurityContext, Whence, WriteFlags, XattrFlags,
 };
 use std::ffi::OsStr;
 use std::path::Path;
@@ -32,6 +32,12 @@ impl<C: Caller> Filesystem for Adapter<C> {
     fn init(&mut self, _request: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
         self.expires_names.store(features::ask_for(config), Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Ends a signalled program's wait for a lock. All other calls go on, as on a local disk. After EAGAIN, fuser calls
+    /// this again until the request has its reply.
+    fn interrupt(&self, _request: &Request, interrupted: RequestId) -> Result<(), fuser::Errno> {
+        if self.caller.interrupt(interrupted.0) { Err(fuser::Errno::EAGAIN) } else { Ok(()) }
     }
 
     /// Looks up a name, with the kernel's own credentials. The kernel has already checked whether the program may

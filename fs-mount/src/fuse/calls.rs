@@ -17,7 +17,7 @@ use std::path::Path;
 pub(super) fn who(request: &Request) -> Who {
     // The ids are missing only if the kernel asks for itself, or with idmapped mounts, which are not asked for.
     let [uid, gid] = [request.uid(), request.gid()].map(|id| id.unwrap_or(u32::MAX));
-    Who { uid, gid, pid: request.pid() }
+    Who { uid, gid, pid: request.pid(), request: request.request_id().0 }
 }
 
 pub(super) fn ask(query: impl Into<Query>) -> Call {

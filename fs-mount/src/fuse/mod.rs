@@ -63,7 +63,7 @@ pub use options::MountOptions;
 pub use procfs::status_field;
 pub use root::Root;
 pub use source::Source;
-pub use who::{Who, groups_of, is_signalled};
+pub use who::{Who, groups_of};
 
 use baton_core::mount::{Call, Done, Handle};
 use baton_core::types::{Errno, Ino};
@@ -74,6 +74,12 @@ pub type OnDone = Box<dyn FnOnce(Result<Done, Errno>, Kept) + Send>;
 /// Carries out calls. `done` gets the result, on this thread or another one, now or later.
 pub trait Caller: Send + Sync + 'static {
     fn call(&self, who: Who, call: Call, done: OnDone);
+
+    /// Asks the call of this request to stop waiting for a lock. Returns whether there is such a call. It cannot stop
+    /// at every moment, so this has to be repeated until it has ended.
+    fn interrupt(&self, _request: u64) -> bool {
+        false
+    }
 
     /// Whether closing a descriptor of this open file has no effect, so that it needs no call.
     fn is_trivial_close(&self, _ino: Ino, _handle: Handle) -> bool {

@@ -83,7 +83,7 @@ impl Tree {
 
     /// Returns the tree for another user. The client must know this user's groups ([`Client::set_groups`]).
     pub fn as_user(client: Arc<Client>, uid: u32, gid: u32) -> Tree {
-        Tree { client, who: Who { uid, gid, pid: std::process::id() }, room: Room::default() }
+        Tree { client, who: Who { uid, gid, pid: std::process::id(), request: 0 }, room: Room::default() }
     }
 
     fn call(&self, call: Call) -> Result<Done, Errno> {

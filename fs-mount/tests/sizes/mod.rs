@@ -127,7 +127,7 @@ impl Scene {
     /// Finishes a read while a notice overtakes each reply to the reader. `on_stat` runs when the mount itself asks.
     fn overtake<T>(&self, read: JoinHandle<T>, mut on_stat: impl FnMut()) -> T {
         let (ino, mut reader) = (Ino(self.elsewhere.metadata().unwrap().ino()), None);
-        self.finish(read, |who| match *reader.get_or_insert(who) == who {
+        self.finish(read, |who| match *reader.get_or_insert(who.pid) == who.pid {
             true => self.caller.kernel.get().unwrap().forget_at_once(ino),
             false => on_stat(),
         })

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
-const ROOT: Who = Who { uid: 0, gid: 0, pid: 0 };
+const ROOT: Who = Who { uid: 0, gid: 0, pid: 0, request: 0 };
 const PATIENCE: Duration = Duration::from_secs(60);
 
 type Outcome = Result<Done, Errno>;

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     const FILE: Ino = Ino(7);
-    const WAITER: Who = Who { uid: 0, gid: 0, pid: 1 };
+    const WAITER: Who = Who { uid: 0, gid: 0, pid: 1, request: 0 };
     const OTHER: Who = Who { pid: 2, ..WAITER };
 
     type Event = fn(&mut Threads);

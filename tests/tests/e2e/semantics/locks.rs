@@ -2,7 +2,7 @@
 //! live on when a node dies.
 
 use baton_tests::harness::{
-    Cluster, Mount, Process, baton, eventually, folder, number_from_env, program, sh, sh_within, sized, try_sh,
+    Cluster, Mount, Process, baton, catch, eventually, folder, number_from_env, program, sh, sh_within, sized, try_sh,
     with_baton,
 };
 use rustix::process::Signal;
@@ -358,4 +358,28 @@ fn c3_writers_get_a_lock_in_the_order_of_their_coming_or_time_out_and_readers_ne
     holder.kill();
     writers.iter_mut().for_each(|writer| assert!(writer.wait_for_end(PATIENCE).success()));
     assert_eq!(sh(b.dir(), "cat f"), "first\n0\n1\n2\n3\n");
+}
+
+#[test]
+fn a_signal_ends_the_wait_of_a_program_that_the_mount_cannot_see() {
+    let (cluster, at) = (Cluster::start(), folder("blind"));
+    if !try_sh(&at, "unshare --pid --fork true").is_ok() {
+        return eprintln!("skipped: this user cannot make a pid namespace");
+    }
+    let shell = with_baton(&cluster.addresses());
+    let mut command = Command::new("bash");
+    command.arg("-c").arg(format!("{shell}exec unshare --pid --kill-child baton mount {}", at.display()));
+    let mut blind = Process::start("mount", command);
+    blind.wait_for_line("ready", PATIENCE);
+    let _holder = holder(&at.join("f"));
+    let mut command = Command::new("flock");
+    command.arg(at.join("f")).arg("true");
+    let (mut waiter, within) = (Process::start("waiter", command), Duration::from_secs(10));
+    eventually("the program waits", within, || {
+        sh(&at, &format!("{shell}baton lock ls")).contains("wait").then_some(())
+    });
+    waiter.signal(Signal::TERM);
+    let ended = catch(|| waiter.wait_for_end(within));
+    sh(Path::new("/"), &format!("umount -lf {}", at.display()));
+    assert!(ended.is_ok());
 }
