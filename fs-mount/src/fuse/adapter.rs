@@ -2,11 +2,13 @@
 //! reply.
 
 use super::answer::{self, Refuse};
-use super::calls::{ask, change, create, is_mapped, is_synchronous, lookup_name, rename, symlink_target, who, write};
+use super::calls::{
+    ask, change, create, is_mapped, is_synchronous, lock, lookup_name, rename, symlink_target, who, write,
+};
 use super::convert::{
     Opening, fallocate_how, file_name, is_exclusive, mknod_kind, opening, seek_for, set_time, xattr_how, xattr_name,
 };
-use super::lock_kind::lock_kind;
+use super::lock_kind::fcntl_kind;
 use super::sizes::{Use, Written};
 use super::{Adapter, Caller, Kept, OnDone, features, listing};
 use baton_core::limits::COPY_MAX;
@@ -27,6 +29,8 @@ use std::sync::atomic::Ordering;
 
 /// The handle with which the mount opens its own top folder. It reads nothing there, and as a guest it may lack the right.
 const OWN_HANDLE: FileHandle = FileHandle(u64::MAX);
+/// The range of an `flock`, as the kernel gives it.
+const WHOLE_FILE: (u64, u64) = (0, i64::MAX as u64);
 
 impl<C: Caller> Filesystem for Adapter<C> {
     fn init(&mut self, _request: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
@@ -302,11 +306,24 @@ impl<C: Caller> Filesystem for Adapter<C> {
         sleep: bool,
         reply: ReplyEmpty,
     ) {
-        let (ino, handle, owner, kind) = (self.root.ino(number), Handle(fh.0), owner.0, lock_kind(request.pid()));
-        let call = match is_exclusive(how) {
-            Some(exclusive) => Call::Lock { ino, handle, owner, kind, pid, start, end, exclusive, wait: sleep },
-            None => Call::Unlock { ino, owner, kind, start, end },
-        };
+        let (ino, handle) = (self.root.ino(number), Handle(fh.0));
+        let call = lock(ino, handle, (owner, fcntl_kind(request.pid()), pid), (start, end), how, sleep);
+        self.carry(request, Ok(call), reply, answer::empty);
+    }
+
+    fn flock(
+        &self,
+        request: &Request,
+        number: INodeNo,
+        fh: FileHandle,
+        owner: LockOwner,
+        how: LockType,
+        pid: u32,
+        sleep: bool,
+        reply: ReplyEmpty,
+    ) {
+        let (ino, handle) = (self.root.ino(number), Handle(fh.0));
+        let call = lock(ino, handle, (owner, LockKind::Flock, pid), WHOLE_FILE, how, sleep);
         self.carry(request, Ok(call), reply, answer::empty);
     }
 

@@ -1,14 +1,15 @@
 //! Builds the [`Call`]s that do not follow directly from the fields of the kernel's request.
 
 use super::Who;
-use super::convert::{Opening, file_name, has, opening, rename_how};
+use super::convert::{Opening, file_name, has, is_exclusive, opening, rename_how};
 use baton_core::limits::SYMLINK_MAX;
+use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::{Create, LookupName, Rename, WriteAt};
 use baton_core::meta::{Op, Query};
-use baton_core::mount::Call;
+use baton_core::mount::{Call, Handle};
 use baton_core::types::{Errno, Ino};
 use bytes::Bytes;
-use fuser::{OpenFlags, Request, WriteFlags};
+use fuser::{LockOwner, LockType, OpenFlags, Request, WriteFlags};
 use rustix::fs::OFlags;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -55,6 +56,21 @@ pub(super) fn create(dir: Ino, name: &OsStr, mode: u16, flags: i32) -> Result<Ca
     let Opening { read, write, .. } = opening(flags);
     let (exclusive, truncate) = (has(flags, OFlags::EXCL), has(flags, OFlags::TRUNC));
     Ok(Call::Create(Create { dir, name: file_name(name)?, mode, exclusive, truncate, read, write }))
+}
+
+/// Returns the call that takes or releases a lock.
+pub(super) fn lock(
+    ino: Ino,
+    handle: Handle,
+    (LockOwner(owner), kind, pid): (LockOwner, LockKind, u32),
+    (start, end): (u64, u64),
+    how: LockType,
+    wait: bool,
+) -> Call {
+    match is_exclusive(how) {
+        Some(exclusive) => Call::Lock { ino, handle, owner, kind, pid, start, end, exclusive, wait },
+        None => Call::Unlock { ino, owner, kind, start, end },
+    }
 }
 
 /// Whether a write flushes pages that a program changed through a mapping. Such a write comes with the kernel's own

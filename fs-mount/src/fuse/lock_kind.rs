@@ -1,8 +1,7 @@
-//! Finds out which kind of lock a program asks for.
+//! Finds out which kind of `fcntl` lock a program asks for.
 //!
-//! The kernel marks the requests that come from `flock`, but does not distinguish an `fcntl` lock of a process from one
-//! of an open file. fuser does not even pass on the mark. But the requesting thread stays in its system call until it
-//! has an answer, and `/proc` shows the call and its arguments. Only a user who may trace the program can read them:
+//! The kernel does not distinguish a process's lock from an open file's. But the requesting thread stays in its system
+//! call until it has an answer, and `/proc` shows the arguments. Only a user who may trace the program can read them:
 //! root everywhere, other users for their own programs if the computer allows it (`kernel.yama.ptrace_scope` is 0). If
 //! the kind cannot be seen, the lock becomes [`LockKind::Unknown`], which conflicts with all kinds.
 
@@ -14,7 +13,7 @@ use std::time::Duration;
 const FALLS_ASLEEP: Duration = Duration::from_secs(1);
 
 /// Returns the kind of lock for which this thread waits.
-pub(super) fn lock_kind(thread: u32) -> LockKind {
+pub(super) fn fcntl_kind(thread: u32) -> LockKind {
     let look = || match procfs::read(thread, "syscall") {
         Some(shown) => (shown.trim_end() != "running").then(|| kind_of(&shown)),
         None => Some(LockKind::Unknown),
@@ -32,7 +31,6 @@ fn kind_of(shown: &str) -> LockKind {
     let Some(Syscall { number, arguments: [_, command] }) = Syscall::parse(shown) else { return LockKind::Unknown };
     match (number & !X32, command) {
         // x86_64; ARM and RISC-V of 64 bits; 32 bits, POWER and s390x.
-        (73 | 32 | 143, _) => LockKind::Flock,
         (72 | 25 | 55 | 221, F_OFD_SETLK | F_OFD_SETLKW) => LockKind::OpenFile,
         (72 | 25 | 55 | 221, _) => LockKind::Process,
         _ => LockKind::Unknown,
@@ -46,12 +44,11 @@ mod tests {
     #[test]
     fn the_call_and_its_command_say_the_kind() {
         for (shown, kind) in [
-            ("73 0x3 0x2 0x0 0x7f39 0x0 0x0 0x7ffe 0x7f39\n", LockKind::Flock),
             ("72 0x3 0x7 0x7ffe 0x0 0x0 0x0 0x7ffe 0x7f39\n", LockKind::Process),
             ("72 0x3 0x25 0x7ffe 0x0 0x0 0x0 0x7ffe 0x7f39\n", LockKind::OpenFile),
             ("25 0x3 0xffffffff00000026 0x7ffe 0x0 0x0 0x0 0x7ffe 0x7f39\n", LockKind::OpenFile),
             ("221 0x3 0xe 0xffe 0x0 0x0 0x0 0xffe 0xf39\n", LockKind::Process),
-            ("1073741897 0x3 0x2 0x0 0x0 0x0 0x0 0x7ffe 0x7f39\n", LockKind::Flock),
+            ("1073741896 0x3 0x6 0x0 0x0 0x0 0x0 0x7ffe 0x7f39\n", LockKind::Process),
             ("-1 0x7ffe 0x7f39\n", LockKind::Unknown),
             ("0 0x3 0x2 0x0 0x0 0x0 0x0 0x7ffe 0x7f39\n", LockKind::Unknown),
             ("running\n", LockKind::Unknown),
@@ -59,6 +56,6 @@ mod tests {
         ] {
             assert_eq!(kind_of(shown), kind, "{shown}");
         }
-        assert_eq!(lock_kind(0), LockKind::Unknown, "a program of another pid namespace");
+        assert_eq!(fcntl_kind(0), LockKind::Unknown, "a program of another pid namespace");
     }
 }

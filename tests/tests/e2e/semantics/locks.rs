@@ -2,7 +2,7 @@
 //! live on when a node dies.
 
 use baton_tests::harness::{
-    Cluster, Mount, Process, baton, catch, eventually, folder, number_from_env, program, sh, sh_within, sized, try_sh,
+    Cluster, Mount, Process, baton, eventually, folder, number_from_env, program, sh, sh_within, sized, try_sh,
     with_baton,
 };
 use rustix::process::Signal;
@@ -366,20 +366,21 @@ fn a_signal_ends_the_wait_of_a_program_that_the_mount_cannot_see() {
     if !try_sh(&at, "unshare --pid --fork true").is_ok() {
         return eprintln!("skipped: this user cannot make a pid namespace");
     }
-    let shell = with_baton(&cluster.addresses());
-    let mut command = Command::new("bash");
-    command.arg("-c").arg(format!("{shell}exec unshare --pid --kill-child baton mount {}", at.display()));
+    let mut command = Command::new("unshare");
+    command.args(["--pid", "--kill-child"]).arg(baton().get_program()).args(["mount", &cluster.addresses()]).arg(&at);
+    command.envs(baton().get_envs().filter_map(|(name, value)| Some((name, value?))));
     let mut blind = Process::start("mount", command);
     blind.wait_for_line("ready", PATIENCE);
+    // After a failure, the waiter can only end after the holder.
+    let mut waiter;
     let _holder = holder(&at.join("f"));
     let mut command = Command::new("flock");
     command.arg(at.join("f")).arg("true");
-    let (mut waiter, within) = (Process::start("waiter", command), Duration::from_secs(10));
-    eventually("the program waits", within, || {
-        sh(&at, &format!("{shell}baton lock ls")).contains("wait").then_some(())
-    });
+    waiter = Process::start("waiter", command);
+    let (within, list) = (Duration::from_secs(10), format!("{}baton lock ls", with_baton(&cluster.addresses())));
+    let locks = eventually("the program waits", within, || Some(sh(&at, &list)).filter(|locks| locks.contains("wait")));
     waiter.signal(Signal::TERM);
-    let ended = catch(|| waiter.wait_for_end(within));
-    sh(Path::new("/"), &format!("umount -lf {}", at.display()));
-    assert!(ended.is_ok());
+    waiter.wait_for_end(within);
+    assert!(!locks.contains("unknown"), "{locks}");
+    sh(Path::new("/"), &format!("umount -l {}", at.display()));
 }
