@@ -157,6 +157,9 @@ impl Cluster {
 impl Connected {
     /// Returns the place in the tree that a path means.
     pub(crate) fn path(&self, typed: &OsStr) -> Result<TreePath, Failure> {
+        if typed.is_empty() {
+            return Err(Failure::Usage("a path is empty. The current folder is `.`".into()));
+        }
         let found = if self.mounts.is_empty() { None } else { place_in(&self.mounts, &absolute(typed)) };
         let place = match found {
             None => self.folder().then(typed.as_bytes()),
@@ -170,6 +173,20 @@ impl Connected {
             }
         };
         place.map_err(|bad| Failure::Usage(format!("{}: {bad}", typed.to_string_lossy())))
+    }
+
+    /// Returns the place of a name that is to be removed or moved. The path has to end with that very name.
+    pub(crate) fn path_of_name(&self, typed: &OsStr) -> Result<TreePath, Failure> {
+        let (path, local) = (self.path(typed)?, absolute(typed));
+        let is_dot = typed.as_bytes().rsplit(|byte| *byte == b'/').find(|part| !part.is_empty()) == Some(b".");
+        let is_local_link = name_in(&self.mounts, &local).is_none() && place_in(&self.mounts, &local).is_some();
+        if is_dot || is_local_link {
+            return Err(Failure::Usage(format!(
+                "{} only leads to {path}: type its own name to change it",
+                typed.display()
+            )));
+        }
+        Ok(path)
     }
 
     /// Treats every path from now on as one of the tree, whatever is mounted on this machine.
@@ -224,12 +241,18 @@ fn absolute(typed: &OsStr) -> PathBuf {
 /// Returns the mount in which an absolute path lies, and the path below the mount point, or `None` for the latter if
 /// the path leads out of the mount again. A path that leads to the mount through a symbolic link counts, too.
 fn place_in<'m>(mounts: &'m [MountPoint], path: &Path) -> Option<(&'m MountPoint, Option<PathBuf>)> {
+    name_in(mounts, path)
+        .or_else(|| if mounts.is_empty() { None } else { directly_in(mounts, &path.canonicalize().ok()?) })
+}
+
+/// Does the same without following a link at the path's end.
+fn name_in<'m>(mounts: &'m [MountPoint], path: &Path) -> Option<(&'m MountPoint, Option<PathBuf>)> {
     let direct = directly_in(mounts, path);
     if direct.is_some() || mounts.is_empty() {
         return direct;
     }
     let above = path.parent()?.canonicalize().ok()?;
-    directly_in(mounts, &above.join(path.file_name()?)).or_else(|| directly_in(mounts, &path.canonicalize().ok()?))
+    directly_in(mounts, &above.join(path.file_name()?))
 }
 
 fn directly_in<'m>(mounts: &'m [MountPoint], path: &Path) -> Option<(&'m MountPoint, Option<PathBuf>)> {

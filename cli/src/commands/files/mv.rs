@@ -45,7 +45,7 @@ impl OnFiles for Mv {
         }
         let how = if self.no_clobber { RenameHow::NoReplace } else { RenameHow::Replace };
         each(&self.from, |typed| {
-            let from = at.path(typed)?;
+            let from = at.path_of_name(typed)?;
             let rename = || -> Result<_, Why> {
                 let (dir, name) = tree.place(&from)?;
                 let to = if into { to.join(name) } else { to.clone() };

@@ -39,7 +39,7 @@ impl OnFiles for Rm {
 
     fn run(&self, at: &Connected) -> Result<(), Failure> {
         each(&self.path, |typed| {
-            let path = at.path(typed)?;
+            let path = at.path_of_name(typed)?;
             match self.remove(at, &path) {
                 Err(Failure::Tree { why, .. }) if self.force && why.is(Errno::ENOENT) => return Ok(()),
                 outcome => outcome?,
@@ -60,6 +60,8 @@ impl Rm {
                 return Err(Failure::Usage(format!("{path} is a folder: add -r to remove it with all that is in it")));
             }
             empty(at, path, found.ino)?;
+        } else if path.is_dir() {
+            return Err(cannot("remove", path)(Errno::ENOTDIR));
         }
         at.tree.remove(dir, name, found.kind).map_err(cannot("remove", path))
     }

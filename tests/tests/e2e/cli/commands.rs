@@ -379,3 +379,15 @@ fn commands_say_in_one_sentence_that_they_wait_and_that_a_majority_is_missing() 
     assert!(ended.success() && said.lines().count() < 6 && !said.contains("WARN"), "{said}");
     assert_eq!(place.sh("baton ls $T/tree | wc -l"), "5000\n");
 }
+
+#[test]
+fn only_a_name_that_was_typed_is_removed_or_moved() {
+    let (place, mounted) = place("typed");
+    place.sh(&format!("baton mkdir $T/d; baton create $T/d/f; ln -s '{}/d' link", mounted.display()));
+    for line in ["baton rm -r link", "baton mv link $T/e", "baton rm -r $T/d/./", "cd link; baton rm -r ."] {
+        place.fails(line, 2, "only leads to /typed/d");
+    }
+    place.fails("echo \"rm -rf ''\" | baton sh $T/d", 2, "a path is empty");
+    place.fails("baton rm $T/d/f/", 1, "cannot remove");
+    assert_eq!(place.sh("baton ls link; baton rm link/f; baton ls link"), "f\n");
+}
