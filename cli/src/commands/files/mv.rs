@@ -5,6 +5,7 @@ use baton_core::meta::ops::RenameHow;
 use baton_core::types::{Errno, Kind};
 use baton_fs_mount::tree::Why;
 use clap::Args;
+use std::collections::HashSet;
 use std::ffi::{OsStr, OsString};
 
 /// Rename a file or folder, or move several into a folder
@@ -43,13 +44,20 @@ impl OnFiles for Mv {
         if !into && self.from.len() > 1 {
             return Err(Failure::Usage(format!("{to} is not a folder: several files can only be moved into one")));
         }
-        let how = if self.no_clobber { RenameHow::NoReplace } else { RenameHow::Replace };
+        let mut moved = HashSet::new();
         each(&self.from, |typed| {
             let from = at.path_of_name(typed)?;
-            let rename = || -> Result<_, Why> {
+            let mut rename = || -> Result<_, Why> {
                 let (dir, name) = tree.place(&from)?;
                 let to = if into { to.join(name) } else { to.clone() };
+                if (from.is_dir() || to.is_dir()) && tree.look_in(dir, name)?.kind != Kind::Directory {
+                    return Err(Errno::ENOTDIR.into());
+                }
+                // One source must not replace another.
+                let how =
+                    if self.no_clobber || moved.contains(name) { RenameHow::NoReplace } else { RenameHow::Replace };
                 tree.rename((dir, name), tree.place(&to)?, how)?;
+                moved.insert(name.clone());
                 Ok(to)
             };
             let to = rename().map_err(|why| match why {

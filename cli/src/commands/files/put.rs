@@ -76,8 +76,10 @@ impl OnFiles for Put {
         let is_folder = at.tree.look(&to).is_ok_and(|found| found.kind == Kind::Directory);
         let sender = Sender { at, progress: Progress::start(self.usual.json) };
         if from == [Path::new("-")] {
-            if is_folder {
-                return Err(Failure::Usage(format!("{to} is a folder: name a file for the standard input")));
+            if is_folder || to.is_dir() {
+                return Err(Failure::Usage(format!(
+                    "{to} is a folder, or typed like one: name a file for the standard input"
+                )));
             }
             return sender.stream(&to);
         }

@@ -391,3 +391,14 @@ fn only_a_name_that_was_typed_is_removed_or_moved() {
     place.fails("baton rm $T/d/f/", 1, "cannot remove");
     assert_eq!(place.sh("baton ls link; baton rm link/f; baton ls link"), "f\n");
 }
+
+#[test]
+fn a_move_into_a_folder_loses_no_file() {
+    let (place, _) = place("into");
+    place.sh("baton mkdir $T/x $T/y $T/z; baton append $T/x/f x; baton append $T/y/f y");
+    place.fails("baton mv $T/x/f $T/none/", 1, "cannot rename");
+    place.fails("baton mv $T/x/f $T/y/f/", 1, "cannot rename");
+    place.fails("echo new | baton put - $T/y/f/", 2, "name a file");
+    place.fails("baton mv $T/x/f $T/y/f $T/z", 1, "exists already");
+    assert_eq!(place.sh("baton mv $T/z/ $T/new/; baton cat $T/new/f $T/y/f"), "x\ny\n");
+}
