@@ -6,10 +6,12 @@
 
 use crate::failure::{Failure, INTERRUPTED};
 use crate::signals;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 static CAME: AtomicBool = AtomicBool::new(false);
+/// Set by the handler itself, two threads before [`CAME`].
+static SIGNALLED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 static CLEANLY: AtomicUsize = AtomicUsize::new(0);
 /// Counts the programs that have the terminal instead of this one. Ctrl-C is then meant for them.
 static IGNORED: AtomicUsize = AtomicUsize::new(0);
@@ -24,6 +26,7 @@ impl Cleanly {
         if WATCHED.set(()).is_ok() {
             let (tell, told) = std::sync::mpsc::channel();
             signals::watch(tell, ())?;
+            signals::flag(&SIGNALLED)?;
             std::thread::spawn(move || told.into_iter().for_each(|()| take()));
         }
         Ok(Cleanly(by))
@@ -59,7 +62,13 @@ pub(crate) fn came() -> bool {
     CAME.load(Ordering::SeqCst)
 }
 
+/// Whether there was a signal during the present command, even one that [`came`] does not show yet.
+pub(crate) fn was_signalled() -> bool {
+    SIGNALLED.load(Ordering::SeqCst)
+}
+
 /// Forgets an earlier Ctrl-C, because another command begins.
 pub(crate) fn forget() {
+    SIGNALLED.store(false, Ordering::SeqCst);
     CAME.store(false, Ordering::SeqCst);
 }

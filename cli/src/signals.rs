@@ -2,6 +2,8 @@
 
 use crate::failure::Failure;
 use baton_fs_mount::fuse::status_field;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::Sender;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -12,15 +14,11 @@ pub(crate) fn watch<T: Clone + Send + 'static>(tell: Sender<T>, what: T) -> Resu
         .enable_all()
         .build()
         .map_err(Failure::io("start the thread that waits for signals"))?;
-    let (mut interrupt, mut terminate, mut hang_up) = {
+    let [interrupt, terminate, hang_up] = {
         let _entered = runtime.enter();
-        let ignored = ignored();
-        let catch = |kind: SignalKind| {
-            let is_ignored = ignored & (1 << (kind.as_raw_value() - 1)) != 0;
-            (!is_ignored).then(|| signal(kind)).transpose().map_err(Failure::io("catch signals"))
-        };
-        (catch(SignalKind::interrupt())?, catch(SignalKind::terminate())?, catch(SignalKind::hangup())?)
+        caught().map(|kind| kind.map(signal).transpose().map_err(Failure::io("catch signals")))
     };
+    let (mut interrupt, mut terminate, mut hang_up) = (interrupt?, terminate?, hang_up?);
     let wait = move || {
         runtime.block_on(async move {
             loop {
@@ -39,6 +37,14 @@ pub(crate) fn watch<T: Clone + Send + 'static>(tell: Sender<T>, what: T) -> Resu
     Ok(())
 }
 
+/// Has the handler of every such signal set a flag, before the interrupted thread goes on.
+pub(crate) fn flag(flag: &Arc<AtomicBool>) -> Result<(), Failure> {
+    for kind in caught().into_iter().flatten() {
+        signal_hook::flag::register(kind.as_raw_value(), flag.clone()).map_err(Failure::io("catch signals"))?;
+    }
+    Ok(())
+}
+
 async fn next(signal: &mut Option<Signal>) {
     match signal {
         Some(signal) => _ = signal.recv().await,
@@ -46,8 +52,10 @@ async fn next(signal: &mut Option<Signal>) {
     }
 }
 
-/// Returns the signals that this process was started to ignore, as by `nohup`. These stay ignored.
-fn ignored() -> u64 {
+/// Returns the signals to catch. Those that this process was started to ignore, as by `nohup`, stay ignored.
+fn caught() -> [Option<SignalKind>; 3] {
     let set = status_field(std::process::id(), "SigIgn:");
-    set.and_then(|set| u64::from_str_radix(&set, 16).ok()).unwrap_or(0)
+    let ignored = set.and_then(|set| u64::from_str_radix(&set, 16).ok()).unwrap_or(0);
+    [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()]
+        .map(|kind| (ignored & (1 << (kind.as_raw_value() - 1)) == 0).then_some(kind))
 }

@@ -280,17 +280,19 @@ impl Sender<'_> {
     }
 
     fn stream(&self, to: &TreePath) -> Result<(), Failure> {
-        let store = || -> Result<u64, Why> {
-            let (place, moved) = (self.at.tree.place(to)?, |bytes| self.progress.moved(bytes));
-            let input = Stoppable(io::stdin().lock());
-            self.at.tree.store_stream(place, new_mode(0o666), RenameHow::Replace, input, moved)
-        };
-        let stored = store();
-        if interrupt::came() {
+        let tree = &self.at.tree;
+        let (dir, name) = tree.place(to).map_err(cannot("write", to))?;
+        let (part, input) = (unique_part_name(Some(name)), Stoppable(io::stdin().lock()));
+        let staged = tree.stage((dir, &part), new_mode(0o666), input, |bytes| self.progress.moved(bytes));
+        // Ctrl-C ends the program before the pipe too, which looks like the end of its output.
+        let outcome = if interrupt::was_signalled() {
             complain!("{to} is unchanged");
-            return Err(Failure::Interrupted);
-        }
-        stored.map_err(cannot("write", to))?;
+            Err(Failure::Interrupted)
+        } else {
+            staged.map_err(cannot("write", to))?;
+            tree.rename((dir, &part), (dir, name), RenameHow::Replace).map_err(cannot("write", to))
+        };
+        outcome.inspect_err(|_| _ = tree.remove(dir, &part, Kind::File))?;
         self.progress.file(to, Path::new("-"), true);
         self.progress.end("sent");
         Ok(())

@@ -402,3 +402,14 @@ fn a_move_into_a_folder_loses_no_file() {
     place.fails("baton mv $T/x/f $T/y/f $T/z", 1, "exists already");
     assert_eq!(place.sh("baton mv $T/z/ $T/new/; baton cat $T/new/f $T/y/f"), "x\ny\n");
 }
+
+#[test]
+fn an_interrupted_pipe_replaces_nothing() {
+    let (place, mounted) = place("pipe");
+    place.sh("echo good | baton put - $T/f; mkfifo pipe");
+    let (mut put, within) = (place.begin("baton put - $T/f < pipe"), Duration::from_secs(30));
+    let reads = format!("grep -q pipe /proc/{}/wchan", put.id());
+    place.sh(&format!("exec > pipe; echo half; until {reads}; do sleep 0.05; done; kill {}", put.id()));
+    assert_eq!(put.wait_for_end(within).code(), Some(130), "{}", put.said());
+    assert_eq!((&*text(mounted.join("f")), mounted.read_dir().unwrap().count()), ("good\n", 1));
+}
