@@ -154,6 +154,11 @@ impl<S: Sides> Engine<S> {
         self.look_again.push((self.sides.now() + delay, path.to_vec()));
     }
 
+    /// Whether a path has to be looked at again, as after a failure to read it.
+    pub(super) fn has_looks_left(&self) -> bool {
+        !self.look_again.is_empty()
+    }
+
     /// Whether the time has come for another look, or for a step that was put off.
     pub(super) fn is_due(&self) -> bool {
         let (looks, steps) = (self.look_again.iter().map(|look| look.0), self.put_off.values().map(|step| step.0));

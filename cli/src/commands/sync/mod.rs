@@ -196,17 +196,19 @@ impl SyncCommand {
             }
         }
         engine.start()?;
+        let interrupted = if self.runs_on() { Ok(()) } else { Err(Failure::Interrupted) };
         let mut is_first = true;
         loop {
             let all = engine.work()?;
             if interrupt::came() {
-                return Ok(());
+                return interrupted;
             }
             if !self.runs_on() {
                 if news::keep_late(engine, true)? {
                     continue;
                 }
-                if all || self.dry_run {
+                let has_unread = engine.report.had_trouble() && engine.has_looks_left();
+                if all && !has_unread || self.dry_run {
                     return Ok(());
                 }
                 if engine.report.had_trouble() {
@@ -222,7 +224,7 @@ impl SyncCommand {
             }
             while !news.take_in(engine)? && !engine.is_due() {
                 if interrupt::came() {
-                    return Ok(());
+                    return interrupted;
                 }
             }
             if !self.runs_on() {

@@ -413,3 +413,19 @@ fn an_interrupted_pipe_replaces_nothing() {
     assert_eq!(put.wait_for_end(within).code(), Some(130), "{}", put.said());
     assert_eq!((&*text(mounted.join("f")), mounted.read_dir().unwrap().count()), ("good\n", 1));
 }
+
+#[test]
+fn a_single_sync_fails_unless_it_has_finished() {
+    let (place, mounted) = place("once");
+    place.sh("mkdir many; cd many; seq 5000 | xargs touch");
+    let (mut sync, within) =
+        (place.begin("baton sync --once --state many.state many $T/many"), Duration::from_secs(60));
+    catch("a first file", within, || mounted.join("many").read_dir().ok()?.next()?.ok());
+    sync.signal(rustix::process::Signal::TERM);
+    assert_eq!(sync.wait_for_end(within).code(), Some(130), "{}", sync.said());
+
+    place.sh("mkdir d; echo new > d/f; chmod 0 d/f; baton mkdir $T/d; echo old | baton put - $T/d/f");
+    let weak = if is_root() { "setpriv --bounding-set -dac_override,-dac_read_search" } else { "" };
+    let line = format!("{weak} '{}' sync --once --state d.state d $T/d", baton().get_program().display());
+    place.fails(&line, 1, "ermission denied");
+}
