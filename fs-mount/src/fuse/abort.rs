@@ -21,6 +21,11 @@ impl Connection {
         Some(Connection { path: path.into(), device: device_of(path)? })
     }
 
+    /// Whether the kernel still has the file system: at any path, or for files that are open.
+    pub fn is_in_use(&self) -> bool {
+        Path::new("/sys/class/bdi").join(&self.device).exists()
+    }
+
     /// Fails all calls that wait for an answer of the mount's process, and all later ones. The mount stays at its path,
     /// so that nobody writes to the directory below it by mistake.
     pub fn abort(&self) -> io::Result<()> {

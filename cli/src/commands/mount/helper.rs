@@ -4,6 +4,7 @@
 //! mount's arguments, runs `baton mount` in the background, and ends with one of mount's exit codes.
 
 use super::options::Options;
+use super::umount;
 use crate::failure::Failure;
 use crate::{background, names};
 use baton_fs_mount::fuse::Source;
@@ -45,12 +46,19 @@ struct Helper {
     r#type: Option<String>,
 }
 
-/// Does the helper's work, if the program was called by one of the helper's names.
+/// Does the work of a helper of mount(8) or umount(8), if the program was called by such a name.
 pub(crate) fn run_if_called() -> Option<ExitCode> {
-    let program = std::env::args_os().next()?;
-    if !matches!(Path::new(&program).file_name()?.to_str()?, "mount.baton" | "mount.fuse.baton") {
-        return None;
+    let mut words = std::env::args_os();
+    match Path::new(&words.next()?).file_name()?.to_str()? {
+        "mount.baton" | "mount.fuse.baton" => Some(mount()),
+        "umount.fuse.baton" => {
+            Some(umount::run(&Vec::from_iter(words)).inspect_err(Failure::tell).unwrap_or(SYSTEM_ERROR.into()))
+        }
+        _ => None,
     }
+}
+
+fn mount() -> ExitCode {
     let code = match Helper::try_parse().map(|helper| helper.run().inspect_err(Failure::tell)) {
         Ok(Ok(())) => 0,
         Ok(Err(Failure::Io { .. })) => SYSTEM_ERROR,
@@ -61,7 +69,7 @@ pub(crate) fn run_if_called() -> Option<ExitCode> {
             if usage.use_stderr() { WRONG_CALL } else { 0 }
         }
     };
-    Some(code.into())
+    code.into()
 }
 
 impl Helper {

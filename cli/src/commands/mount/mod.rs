@@ -1,5 +1,6 @@
 pub(crate) mod helper;
 mod options;
+mod umount;
 
 pub(crate) use options::{DURABLE, parse_durable};
 
@@ -130,6 +131,7 @@ impl Mount {
             if background::is_child() {
                 background::detach()?;
             }
+            umount::announce(&mountpoint);
             guard::start(&mountpoint)?;
             background::ready()?;
             serve(&mounted, &client, &tell, &told)

@@ -1,8 +1,8 @@
 //! Mounts that work ahead: their programs do not wait, others see everything, and a loss is small and loud.
 
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, Net, SmallDisk, catch, eventually, eventually_ok, folder, go_first, number_from_env,
-    ran_alone, random, sh, sized, with_baton,
+    Cluster, Delay, Dice, Mount, Net, Process, SmallDisk, baton, catch, eventually, eventually_ok, folder, go_first,
+    is_root, number_from_env, ran_alone, random, sh, sized, with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
@@ -383,6 +383,33 @@ fn a_mount_says_that_it_waits_for_its_last_changes_and_another_signal_gives_them
     a.process().signal(Signal::TERM);
     assert!(!a.process().wait_for_end(Duration::from_secs(10)).success());
     assert!(a.process().said().contains("may be lost"));
+}
+
+#[test]
+fn the_helper_of_umount_returns_only_when_the_cluster_has_the_last_changes() {
+    if !is_root() || ran_alone() {
+        return;
+    }
+    go_first();
+    let (mut cluster, here) = (Cluster::start(), folder("helper"));
+    let (mut a, helper) = (mount(&cluster.addresses(), "fsync"), here.join("umount.fuse.baton"));
+    std::os::unix::fs::symlink(baton().get_program(), &helper).unwrap();
+    let umount = |at: &Path| {
+        let mut command = std::process::Command::new(&helper);
+        command.arg(at);
+        Process::start("umount", command)
+    };
+    sh(&here, &format!("mkdir bound; mount --bind {} bound", a.dir().display()));
+    assert!(umount(&here.join("bound")).wait_for_end(PATIENCE / 2).success(), "the tree is still mounted elsewhere");
+
+    drop(stop_nodes_and_write(&mut cluster, &a));
+    let mut waiting = umount(a.dir());
+    a.process().wait_for_line("baton: waiting for the cluster to confirm", PATIENCE);
+    assert!(waiting.is_running(), "{}", waiting.said());
+    signal_all(&mut cluster, Signal::CONT);
+    assert!(waiting.wait_for_end(PATIENCE / 2).success());
+    a.kill();
+    assert!(fs::read(cluster.mount().path("file")).unwrap().ends_with(b"x"));
 }
 
 #[test]
