@@ -20,7 +20,7 @@ impl Addressee {
         std::iter::once((NODE, self.node.0)).chain(self.cluster.map(|cluster| (CLUSTER, cluster.0)))
     }
 
-    pub(crate) fn put_in(self, headers: &mut MetadataMap) {
+    pub fn put_in(self, headers: &mut MetadataMap) {
         self.headers().for_each(|(name, number)| _ = headers.insert(name, number.into()));
     }
 

@@ -4,8 +4,8 @@ use crate::config::NodeConfig;
 use crate::random::drawn;
 use crate::unpoisoned::unpoisoned;
 use baton_core::types::{ClusterId, Members, NodeId};
-use baton_proto::PeerHello;
 use baton_proto::connection::Credentials;
+use baton_proto::{Addressee, PeerHello};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock, RwLockReadGuard};
@@ -68,6 +68,16 @@ impl Identity {
 
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.cluster.get().copied()
+    }
+
+    /// Returns the name of this cluster's node in a request.
+    pub(crate) fn addressee(&self, node: NodeId) -> Addressee {
+        Addressee { node, cluster: self.cluster() }
+    }
+
+    /// Fails if a request is meant for another node.
+    pub(crate) fn must_be_meant<T>(&self, request: &tonic::Request<T>) -> Result<(), tonic::Status> {
+        self.addressee(self.me()).must_be_meant(request.metadata())
     }
 
     /// Sets the cluster to which this node belongs. Only the first call counts.

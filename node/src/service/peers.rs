@@ -78,6 +78,7 @@ impl Peers for PeersService {
     }
 
     async fn snapshot(&self, request: Request<v1::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
+        self.identity.must_be_meant(&request)?;
         let request = SnapshotRequest::try_from(request.into_inner())?;
         if self.identity.was_removed(request.node) {
             return Err(Status::permission_denied(removed(request.node).detail));

@@ -6,7 +6,7 @@ use crate::slices::Slices;
 use crate::storage::Cache;
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_proto::v1::{self, slices_server};
-use baton_proto::{Addressee, GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem, detach_data};
+use baton_proto::{GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem, detach_data};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -31,16 +31,12 @@ impl SlicesService {
     ) -> SlicesService {
         SlicesService { identity, own, slices, meter, room: Semaphore::new(UNDER_WAY_MAX) }
     }
-
-    fn must_be_meant<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        Addressee { node: self.identity.me(), cluster: self.identity.cluster() }.must_be_meant(request.metadata())
-    }
 }
 
 #[tonic::async_trait]
 impl slices_server::Slices for SlicesService {
     async fn put(&self, request: Request<v1::PutSlice>) -> Result<Response<v1::Placed>, Status> {
-        self.must_be_meant(&request)?;
+        self.identity.must_be_meant(&request)?;
         let caller = Caller::of(request.extensions())?;
         let PutSlice { id, data, replica_only, file } = PutSlice::try_from(request.into_inner())?;
         if let Role::Limited(account) = &caller.role
@@ -62,7 +58,7 @@ impl slices_server::Slices for SlicesService {
     }
 
     async fn get(&self, request: Request<v1::GetSlice>) -> Result<Response<v1::SliceBytes>, Status> {
-        self.must_be_meant(&request)?;
+        self.identity.must_be_meant(&request)?;
         let caller = Caller::of(request.extensions())?;
         let GetSlice { id, at, len, nodes } = GetSlice::try_from(request.into_inner())?;
         if let Role::Limited(account) = &caller.role

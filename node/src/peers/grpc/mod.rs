@@ -18,7 +18,7 @@ use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::protocol::ToPeer;
 use baton_core::types::{ClusterId, Members, NodeId, SliceId};
 use baton_proto::connection::connect_lazily;
-use baton_proto::{Addressee, SlicesClient, SnapshotRequest, Summed};
+use baton_proto::{SlicesClient, SnapshotRequest, Summed};
 use dialler::LIMITS;
 use snapshot::{GIVER_PATIENCE, fetch_snapshot};
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ impl GrpcPeers {
 
     fn slices_of(&self, node: NodeId) -> Option<SlicesClient> {
         let channel = unpoisoned(self.ways.read()).get(&node)?.bulk(&self.bulk, &self.identity.credentials)?;
-        Some(SlicesClient::new(channel).only_for(Addressee { node, cluster: self.identity.cluster() }))
+        Some(SlicesClient::new(channel).only_for(self.identity.addressee(node)))
     }
 }
 
@@ -115,6 +115,7 @@ impl Peers for GrpcPeers {
     fn snapshot(&self, from: NodeId) -> Receiver<Result<Part, String>> {
         let (tell, told) = sync_channel(SNAPSHOT_PARTS_MAX);
         let (address, me) = (self.address_of(from), self.identity.credentials.clone());
+        let giver = self.identity.addressee(from);
         let request = SnapshotRequest {
             cluster: self.identity.cluster().unwrap_or(ClusterId(1)),
             node: self.identity.me(),
@@ -122,7 +123,7 @@ impl Peers for GrpcPeers {
         };
         self.bulk.spawn(async move {
             let outcome = match address.and_then(|address| connect_lazily(&address, LIMITS, &me).ok()) {
-                Some(channel) => fetch_snapshot(channel, request, &tell, GIVER_PATIENCE).await,
+                Some(channel) => fetch_snapshot(channel, giver, request, &tell, GIVER_PATIENCE).await,
                 None => Err(format!("node {from} is not known")),
             };
             if let Err(why) = outcome {

@@ -2,7 +2,7 @@
 
 use crate::storage::state::snapshot::Part;
 use baton_proto::v1::peers_client::PeersClient;
-use baton_proto::{MESSAGE_MAX, SnapshotRequest, v1};
+use baton_proto::{Addressee, MESSAGE_MAX, SnapshotRequest, v1};
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 use tonic::transport::Channel;
@@ -20,12 +20,14 @@ async fn within<T>(patience: Duration, answer: impl Future<Output = Result<T, to
 
 pub(super) async fn fetch_snapshot(
     channel: Channel,
+    giver: Addressee,
     request: SnapshotRequest,
     tell: &SyncSender<Result<Part, String>>,
     patience: Duration,
 ) -> Result<(), String> {
     let mut client = PeersClient::new(channel).max_decoding_message_size(MESSAGE_MAX);
-    let request = v1::SnapshotRequest::from(request);
+    let mut request = tonic::Request::new(v1::SnapshotRequest::from(request));
+    giver.put_in(request.metadata_mut());
     let mut chunks = within(patience, client.snapshot(request)).await?.into_inner();
     while let Some(chunk) = within(patience, chunks.message()).await? {
         if crc32c::crc32c(&chunk.data) != chunk.crc {
@@ -60,7 +62,8 @@ mod tests {
         let channel = connection::connect_lazily(&address, LIMITS, &connection::Credentials::plaintext()).unwrap();
         let request = SnapshotRequest { cluster: ClusterId(1), node: NodeId(2), index: 1 };
         let (tell, _told) = sync_channel(1);
-        let fetched = fetch_snapshot(channel, request, &tell, Duration::from_millis(50)).await;
+        let giver = Addressee { node: NodeId(1), cluster: None };
+        let fetched = fetch_snapshot(channel, giver, request, &tell, Duration::from_millis(50)).await;
         assert!(fetched.unwrap_err().contains("was silent for 50ms"));
     }
 }

@@ -2,7 +2,8 @@
 
 use baton_core::types::{ClusterId, NodeId, SessionId, SliceId};
 use baton_proto::connection::connect_impatiently;
-use baton_proto::{Addressee, PutSlice, SlicesClient, Summed};
+use baton_proto::v1::peers_client::PeersClient;
+use baton_proto::{Addressee, PutSlice, SlicesClient, SnapshotRequest, Summed};
 use baton_tests::harness::{Cluster, Delay, Mount, Process, baton, eventually, folder, free_address, operator, random};
 use rustix::process::Signal;
 use std::fs::File;
@@ -49,16 +50,24 @@ fn writes_that_wait_for_a_connection_to_a_frozen_node_give_it_up_together() {
 }
 
 #[test]
-fn a_node_refuses_a_replica_that_is_meant_for_another_one() {
+fn a_node_refuses_requests_that_are_meant_for_another_one() {
     let (cluster, runtime) = (Cluster::start(), tokio::runtime::Runtime::new().unwrap());
     let me = operator();
     let channel = runtime.block_on(connect_impatiently(cluster.address(2), Duration::from_secs(20), &me)).unwrap();
-    let is_stored = |(node, cluster)| {
+    let is_stored = |addressee| {
         let (id, data) = (SliceId { session: SessionId(1), number: 1 }, Summed::new("bytes".into()));
-        let client = SlicesClient::new(channel.clone()).only_for(Addressee { node: NodeId(node), cluster });
+        let client = SlicesClient::new(channel.clone()).only_for(addressee);
         runtime.block_on(client.put(PutSlice { id, data, replica_only: true, file: None })).is_ok()
     };
-    assert_eq!([(3, None), (2, Some(ClusterId(7))), (2, None)].map(is_stored), [false, false, true]);
+    let gives_state = |addressee: Addressee| {
+        let mut request =
+            tonic::Request::new(SnapshotRequest { cluster: ClusterId(1), node: NodeId(1), index: 1 }.into());
+        addressee.put_in(request.metadata_mut());
+        runtime.block_on(PeersClient::new(channel.clone()).snapshot(request)).is_ok()
+    };
+    let meant = [(3, None), (2, Some(ClusterId(7))), (2, None)]
+        .map(|(node, cluster)| Addressee { node: NodeId(node), cluster });
+    assert_eq!([meant.map(is_stored), meant.map(gives_state)], [[false, false, true]; 2]);
 }
 
 #[test]
