@@ -202,6 +202,17 @@ mod tests {
         (socket, address)
     }
 
+    #[test]
+    fn a_lookup_may_take_longer_than_a_connection() {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = format!("localhost:{}", listener.local_addr().unwrap().port());
+        // The lookup has to wait for this thread.
+        runtime.spawn_blocking(|| std::thread::sleep(CONNECT_TIMEOUT * 3 / 2));
+        runtime.block_on(connect_impatiently(&address, LOOKUP_TIMEOUT, &Credentials::plaintext())).unwrap();
+    }
+
     #[tokio::test]
     async fn a_host_is_reached_at_its_only_address_that_answers() {
         let [(_closed, refuses), (full, is_silent), (open, answers)] = [port(), port(), port()];

@@ -14,6 +14,7 @@ use baton_proto::{MESSAGE_MAX, PeerFrame, PeerHello, PeerRefusal, Refusal, v1};
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 
 /// The most frames that wait in the transport.
 const FRAMES_MAX: usize = 16;
@@ -70,8 +71,8 @@ impl Dialler {
                 return;
             }
             if !self.identity.alone.is_sure() {
-                let said = tokio::time::timeout(ASK_PATIENCE, self.ask()).await;
-                self.note(said.unwrap_or(Said::None));
+                let said = self.ask().await;
+                self.note(said);
                 tokio::time::sleep(if self.identity.alone.is_sure() { Duration::ZERO } else { ASK_AGAIN }).await;
                 continue;
             }
@@ -95,11 +96,15 @@ impl Dialler {
     /// a no.
     async fn ask(&mut self) -> Said {
         let hello = PeerHello { asks: true, ..self.identity.hello() };
-        let address = self.addresses.now();
-        match self.greet(&address, hello).await {
-            Ok((PeerFrame::Refused(PeerRefusal { reason: Refusal::Doubled, .. }), ..)) => Said::Another,
-            Ok(_) => Said::None,
-            Err(_) => {
+        let answer = match self.connect(&self.addresses.now()).await {
+            // A name server may take longer than this.
+            Ok(channel) => tokio::time::timeout(ASK_PATIENCE, self.greet(channel, hello)).await,
+            Err(why) => Ok(Err(why)),
+        };
+        match answer {
+            Ok(Ok((PeerFrame::Refused(PeerRefusal { reason: Refusal::Doubled, .. }), ..))) => Said::Another,
+            Ok(Ok(_)) | Err(_) => Said::None,
+            Ok(Err(_)) => {
                 self.addresses.failed();
                 Said::None
             }
@@ -112,13 +117,15 @@ impl Dialler {
         }
     }
 
+    async fn connect(&mut self, address: &str) -> Result<Channel, String> {
+        connection::connect(address, LIMITS, &self.identity.credentials).await.map_err(|why| match why {
+            NotConnected::Refused(why) => self.complain(why),
+            NotConnected::Unreachable(why) => why,
+        })
+    }
+
     /// Greets the peer. Returns its answer and the streams.
-    async fn greet(&mut self, address: &str, hello: PeerHello) -> Result<Greeted, String> {
-        let channel =
-            connection::connect(address, LIMITS, &self.identity.credentials).await.map_err(|why| match why {
-                NotConnected::Refused(why) => self.complain(why),
-                NotConnected::Unreachable(why) => why,
-            })?;
+    async fn greet(&mut self, channel: Channel, hello: PeerHello) -> Result<Greeted, String> {
         let mut client = PeersClient::new(channel).max_encoding_message_size(MESSAGE_MAX);
         let (frames, outgoing) = mpsc::channel::<v1::PeerFrame>(FRAMES_MAX);
         frames.send(PeerFrame::Hello(hello).into()).await.map_err(|e| e.to_string())?;
@@ -131,7 +138,8 @@ impl Dialler {
     /// Serves one stream until it ends. Returns `Ok` if the peer returned the greeting, however the stream ended.
     async fn session(&mut self) -> Result<(), String> {
         let address = self.addresses.now();
-        let (said, frames, mut incoming) = self.greet(&address, self.identity.hello()).await?;
+        let channel = self.connect(&address).await?;
+        let (said, frames, mut incoming) = self.greet(channel, self.identity.hello()).await?;
         let _stream = match said {
             PeerFrame::Hello(theirs) => {
                 let judged = self.identity.hello().judge(&theirs, Some(self.peer));
