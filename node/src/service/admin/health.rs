@@ -65,7 +65,9 @@ pub(super) fn may_be_lost(leads: bool, nodes: &[NodeStatus], found: Option<&Foun
     // If all nodes keep files, this is never less than `of_log`.
     let of_writes = staying.iter().filter(|node| node.reachable).count().saturating_sub(enough_replicas(staying.len()));
     // The replicas of a node that is away have been made on other nodes, except for those that count as missing.
-    let gone = staying.iter().filter(|node| !node.reachable && !node.away).count();
+    let lacks_some =
+        |node: &NodeStatus| if node.away { found.survey.short > 0 } else { !node.reachable || node.lacks() > 0 };
+    let gone = staying.iter().filter(|node| lacks_some(node)).count();
     let is_short = found.survey.short > 0 || staying.iter().any(|node| node.lacks != Some(0) && !node.away);
     let replicas = replicas_wanted(staying.len()).saturating_sub(gone.max(usize::from(is_short)));
     let of_data = replicas.min(enough_replicas(staying.len())).saturating_sub(1);
@@ -176,6 +178,13 @@ mod tests {
         assert_eq!([3, 5, 9].map(|count| lost(count, |node| node.reachable = false, 0)), [0, 1, 1]);
         assert_eq!([3, 5, 9].map(|count| lost(count, |_| {}, 7)), [1, 1, 1], "some slices have two replicas");
         assert_eq!(lost(5, |node| node.lacks = Some(3), 0), 1, "its disk was replaced");
+        let without_two = |change: fn(&mut NodeStatus), short| {
+            let mut nodes = cluster(7, |_| {});
+            nodes[5..].iter_mut().for_each(change);
+            may_be_lost(true, &nodes, Some(&found(short))).unwrap()
+        };
+        assert_eq!(without_two(|node| node.lacks = Some(3), 0), 0, "both may lack the same slice");
+        assert_eq!([7, 0].map(|short| without_two(|node| (node.reachable, node.away) = (false, true), short)), [0, 2]);
         assert_eq!(may_be_lost(true, &cluster(3, |_| {}), None), None, "it has not looked yet");
         assert_eq!(may_be_lost(false, &cluster(3, |_| {}), Some(&found(0))), None, "another one leads");
     }
