@@ -97,8 +97,11 @@ impl Watched {
         // stopped. So the tables are left alone once the ping has arrived.
         if silence.acknowledged != Some(silence.ping) {
             let acknowledged = silence.ping.min(self.written.saturating_sub(unacknowledged(self.socket)));
-            if silence.acknowledged.replace(acknowledged).is_some_and(|before| before < acknowledged) {
-                silence.since = now;
+            match silence.acknowledged.replace(acknowledged) {
+                // A first look that comes late, in a starved process, says nothing about the time before it.
+                None => silence.since = now - self.limits.patience / 8,
+                Some(before) if before < acknowledged => silence.since = now,
+                Some(_) => {}
             }
         }
         let lost = silence.since + self.limits.patience;
@@ -246,6 +249,14 @@ mod tests {
         assert_eq!(unacknowledged_in(table, 4711), Some(0x1f000));
         assert_eq!(unacknowledged_in(table, 911), Some(0));
         assert_eq!(unacknowledged_in(table, 1), None);
+    }
+
+    #[tokio::test]
+    async fn a_stall_of_this_process_before_its_first_look_does_not_count() {
+        let (mut near, _far) = pair().await;
+        let late = near.judge(near.heard + LIMITS.ping_after).unwrap() + LIMITS.patience;
+        assert!(near.judge(late).is_some());
+        assert_eq!(near.judge(late + LIMITS.patience), None);
     }
 
     /// The far side's kernel accepts the data, as it does for a stopped process.
