@@ -414,6 +414,7 @@ mod tests {
         let short = state(&four(), &[&[1, 2]], &[0, 0, 0, 9]);
         let (away, _) = four().after(&MemberChange::Away(NodeId(3))).unwrap();
         let reader = state(&away, &[&[1, 2]], &[0, 0, 0, 9]);
+        [&short, &reader].iter().for_each(|state| state.0.has_followed_for(1_000));
         let mut repair = Repair::new(ME, LISTED_WITHIN_US);
         let (orders, ended) = walk(&mut repair, &reader, 1000, &[], Made::Replica);
         assert_eq!((numbers(&orders), ended.survey.short, ended.all_is_well), (vec![0], 1, false));
