@@ -21,9 +21,10 @@ impl Connection {
         Some(Connection { path: path.into(), device: device_of(path)? })
     }
 
-    /// Whether the kernel still has the file system: at any path, or for files that are open.
-    pub fn is_in_use(&self) -> bool {
-        Path::new("/sys/class/bdi").join(&self.device).exists()
+    /// Returns a number of the file system that has this device now: at any path, or only for open files. The next mount
+    /// may get the same device at once, but not the same number.
+    pub fn serial(&self) -> Option<u64> {
+        Some(rustix::fs::stat(format!("/sys/class/bdi/{}", self.device)).ok()?.st_ino)
     }
 
     /// Fails all calls that wait for an answer of the mount's process, and all later ones. The mount stays at its path,

@@ -2,8 +2,8 @@
 //!
 //! The kernel unmounts without asking the mount's process, which may still have changes to send. A shutdown would go on
 //! to stop the network. So umount(8) calls `/sbin/umount.fuse.baton`, a link to this binary, which unmounts and then
-//! waits for the end of that process. The process has an abstract socket that is named after its device, and accepts
-//! nobody there: a connection ends when the process does.
+//! waits for the end of that process. The process has an abstract socket that is named after its file system, and
+//! accepts nobody there: a connection ends when the process does.
 
 use crate::failure::Failure;
 use crate::say::complain;
@@ -19,46 +19,43 @@ use std::time::Duration;
 /// The longest wait. The process gives a silent cluster up after 30 s, and systemd gives this helper up after 90 s.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn socket_of(mount: &Connection) -> io::Result<SocketAddr> {
-    SocketAddr::from_abstract_name(format!("baton-mount-{}", mount.device))
+fn socket_of(serial: u64) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(format!("baton-mount-{serial}"))
 }
 
 /// Makes the helper wait for this process after it has unmounted this path.
 pub(super) fn announce(mountpoint: &Path) {
-    let Some(Ok(name)) = Connection::at(mountpoint).as_ref().map(socket_of) else { return };
-    std::thread::spawn(move || {
-        // The process of an earlier mount with this device may not have ended yet.
-        while UnixListener::bind_addr(&name)
-            .map(std::mem::forget)
-            .is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
-        {
-            std::thread::sleep(Duration::from_secs(1));
-        }
-    });
+    let Some(serial) = Connection::at(mountpoint).and_then(|mount| mount.serial()) else { return };
+    match socket_of(serial).and_then(|name| UnixListener::bind_addr(&name)) {
+        Ok(socket) => std::mem::forget(socket),
+        Err(error) => tracing::warn!(%error, "`umount` will not wait for this mount's last changes"),
+    }
 }
 
 /// Takes the arguments of umount(8): the mount point's canonical path, and then each option as a word of its own.
 pub(super) fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {
     let mount = arguments.first().and_then(|path| Connection::at(Path::new(path)));
+    let serial = mount.as_ref().and_then(Connection::serial);
     // `-i` calls no helper. `-c` does not look at the mount, which may hang, but only root may say that.
     let options = if rustix::process::geteuid().is_root() { "-ic" } else { "-i" };
     let status = Command::new("umount").arg(options).args(arguments).status().map_err(Failure::io("run umount"))?;
     let hurries = arguments.iter().any(|word| word == "-l" || word == "-f");
     if status.success()
         && !hurries
-        && let Some(mount) = mount
-        && !mount.is_in_use()
+        && let Some((mount, serial)) = mount.zip(serial)
+        && mount.serial() != Some(serial)
+        && !wait_for_end(serial)
     {
-        wait_for_end(&mount);
+        complain!("{} is unmounted, but its last changes are still being sent", mount.path.display());
     }
     Ok(status.code().map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8)))
 }
 
-/// Waits on another thread, because any user can take the socket's name and keep even a `connect` waiting.
-fn wait_for_end(mount: &Connection) {
-    let (name, (tell, told)) = (socket_of(mount), std::sync::mpsc::channel());
-    std::thread::spawn(move || tell.send(name.and_then(|name| UnixStream::connect_addr(&name)?.read_exact(&mut [0]))));
-    if told.recv_timeout(PATIENCE).is_err() {
-        complain!("{} is unmounted, but its last changes are still being sent", mount.path.display());
-    }
+/// Returns whether the process has ended in time. Another thread connects, because any user can take the socket's name
+/// and keep even a `connect` waiting.
+fn wait_for_end(serial: u64) -> bool {
+    let (tell, told) = std::sync::mpsc::channel();
+    let wait = move || UnixStream::connect_addr(&socket_of(serial)?)?.read_exact(&mut [0]);
+    std::thread::spawn(move || tell.send(wait()));
+    told.recv_timeout(PATIENCE).is_ok()
 }
