@@ -348,4 +348,5 @@ fn a_mount_that_is_full_of_writes_ends_when_the_kernel_gives_it_up() {
     let _busy = rustix::mount::unmount(fs.root(), UnmountFlags::FORCE);
     programs.into_iter().for_each(|program| assert!(program.join().unwrap().is_err()));
     fs.mounted.join().unwrap();
+    let _gone_already = rustix::mount::unmount(fs.root(), UnmountFlags::DETACH);
 }
