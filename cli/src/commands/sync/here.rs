@@ -63,8 +63,10 @@ impl Here {
         let mut kept = Vec::new();
         for (name, file) in self.late.written(all)? {
             let now = match self.keep_content(&name, &file) {
-                // The file's folder is gone.
-                Err(why) if errno(&why) == Some(Errno::ENOENT) => self.keep_content(last_of(&name), &file)?,
+                // The file's folder is gone, or something else has its name.
+                Err(why) if matches!(errno(&why), Some(Errno::ENOENT | Errno::ENOTDIR)) => {
+                    self.keep_content(last_of(&name), &file)?
+                }
                 outcome => outcome?,
             };
             kept.push((name, now));

@@ -152,7 +152,7 @@ impl SyncCommand {
         }
         let rules = Rules::read(&root, &self.exclude)?;
         let options = Options { rules, way: self.way(), is_dry: self.dry_run, ids: (id, dir.0) };
-        let hands = Hands { here: Here::new(root), there: There::new(connected, path), journal };
+        let hands = Hands { here: Here::new(root), there: There::new(connected, path, dir), journal };
         let mut engine = Engine::new(hands, past.last, options, Box::new(Printed::new(self.json, self.is_share)));
         let outcome = self.keep_in_step(&mut engine, News { heard, hearing, excluded: &self.exclude });
         news::keep_late(&mut engine, true)?;

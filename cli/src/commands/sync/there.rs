@@ -30,6 +30,7 @@ const LISTED_AT_ONCE: usize = 16;
 pub(super) struct There {
     connected: Connected,
     root: TreePath,
+    root_ino: Ino,
     /// The inodes of folders, by path. If somebody renamed a folder a moment ago, work in it goes on at its new path.
     folders: RwLock<BTreeMap<Below, Ino>>,
     /// Files that were replaced or removed a moment ago, with their names. [`late`](super::late) has the same for local
@@ -38,8 +39,8 @@ pub(super) struct There {
 }
 
 impl There {
-    pub(super) fn new(connected: Connected, root: TreePath) -> There {
-        There { connected, root, folders: RwLock::default(), late: Mutex::default() }
+    pub(super) fn new(connected: Connected, root: TreePath, root_ino: Ino) -> There {
+        There { connected, root, root_ino, folders: RwLock::default(), late: Mutex::default() }
     }
 
     /// Returns the path of the folder in the tree.
@@ -97,8 +98,8 @@ impl There {
             return Ok(None);
         }
         match self.keep_content(name, file) {
-            // The file's folder is gone.
-            Err(why) if errno(&why) == Some(Errno::ENOENT) => {
+            // The file's folder is gone, or something else has its name.
+            Err(why) if matches!(errno(&why), Some(Errno::ENOENT | Errno::ENOTDIR)) => {
                 self.keep_content(name_of(name)?.as_bytes(), file).map(Some)
             }
             outcome => outcome.map(Some),
@@ -144,19 +145,22 @@ impl There {
         Ok(outcome?)
     }
 
-    fn at(&self, path: &[u8]) -> Result<TreePath, Why> {
-        let names = path.split(|byte| *byte == b'/').filter(|name| !name.is_empty());
-        names.into_iter().try_fold(self.root.clone(), |at, name| Ok(at.join(&Name::new(name).map_err(Errno::from)?)))
+    /// Goes down to a folder. Fails with ENOTDIR at a symbolic link, which could lead anywhere.
+    fn find_folder(&self, path: &[u8]) -> Result<Ino, Errno> {
+        let mut names = path.split(|byte| *byte == b'/').filter(|name| !name.is_empty());
+        names.try_fold(self.root_ino, |dir, name| {
+            let found = self.tree().look_in(dir, &Name::new(name)?)?;
+            if found.kind == Kind::Directory { Ok(found.ino) } else { Err(Errno::ENOTDIR) }
+        })
     }
 
     fn location(&self, path: &[u8]) -> Result<(Ino, Name), Why> {
         let known = unpoisoned(self.folders.read()).get(parent(path)).copied();
-        if let Some(dir) = known {
-            return Ok((dir, name_of(path)?));
-        }
-        let (dir, name) = self.tree().place(&self.at(path)?).map(|(dir, name)| (dir, name.clone()))?;
-        self.remember(parent(path), dir);
-        Ok((dir, name))
+        let dir = match known {
+            Some(dir) => dir,
+            None => self.find_folder(parent(path)).inspect(|dir| self.remember(parent(path), *dir))?,
+        };
+        Ok((dir, name_of(path)?))
     }
 
     /// Returns an object as the plan sees it, with the target of a link.
@@ -230,7 +234,7 @@ impl There {
             return Ok(Some((at.to_vec(), found)));
         }
         let name = name_of(at)?;
-        let mut folders = vec![(Below::new(), self.tree().look(&self.root)?.ino)];
+        let mut folders = vec![(Below::new(), self.root_ino)];
         while let Some((folder, dir)) = folders.pop() {
             for entry in self.entries(dir)? {
                 let path = in_folder(&folder, entry.name.as_bytes());
@@ -361,7 +365,7 @@ fn name_of(path: &[u8]) -> Result<Name, Why> {
 impl Location for There {
     fn look(&self, path: &[u8]) -> Result<Option<Thing>, Why> {
         let found = match path {
-            b"" => self.tree().look_at_link(&self.at(path)?),
+            b"" => self.tree().look_at_link(&self.root),
             path => self.in_folder(path, |dir, name| self.tree().look_in(dir, name)),
         };
         match found {

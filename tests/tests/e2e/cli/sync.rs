@@ -451,3 +451,20 @@ fn two_conflicts_with_long_names_that_begin_alike_are_both_kept() {
     assert_eq!(sh(&kept.here, "sort *"), "mine1\nmine2\ntheirs1\ntheirs2\n");
     assert_eq!(kept.are_same(), Ok(()));
 }
+
+#[test]
+fn a_link_in_the_tree_leads_to_nothing_outside_the_folder() {
+    let kept = Kept::new();
+    sh(&kept.there, "mkdir d ../other; echo old > d/f; echo secret > ../other/f");
+    let sync = kept.start(&[]);
+    // The link is there before the removal of the file is heard of.
+    sync.signal(Signal::STOP);
+    sh(&kept.there, "rm -r d; ln -s ../other d");
+    sync.signal(Signal::CONT);
+    eventually_ok(SOON, || kept.are_same());
+    sh(&kept.there, "rm d; mkdir d; echo new > d/f");
+    eventually_ok(SOON, || kept.are_same());
+    sh(&kept.here, "rm d/f; echo mine > d/g");
+    eventually_ok(SOON, || kept.are_same());
+    assert_eq!(sh(&kept.there, "cat ../other/*"), "secret\n");
+}
