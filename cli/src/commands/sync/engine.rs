@@ -308,6 +308,11 @@ impl<S: Sides> Engine<S> {
             let wanted: HashSet<&Below> = steps.iter().map(Step::path).collect();
             self.put_off.retain(|path, _| wanted.contains(path));
             self.leave_put_off(&mut steps, now);
+            // Conflicts get a pass of their own, because the names that they free may let renames follow.
+            let is_aside = |step: &Step| matches!(step, Step::Aside { .. });
+            if steps.iter().any(is_aside) {
+                steps.retain(is_aside);
+            }
         }
         steps
     }

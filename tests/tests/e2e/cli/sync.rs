@@ -89,6 +89,13 @@ impl Kept {
         sync.said()
     }
 
+    /// Runs `baton sync --once`, which has to fail, and returns its words.
+    fn once_in_vain(&self) -> String {
+        let mut sync = self.begin(&["--once"]);
+        assert_eq!(sync.wait_for_end(Duration::from_secs(60)).code(), Some(1), "{}", sync.said());
+        sync.said()
+    }
+
     fn are_same(&self) -> Result<(), String> {
         let (here, there) = (listed(&self.here), listed(&self.there));
         if here == there { Ok(()) } else { Err(format!("both sides are the same, and not\n{here:#?}\n{there:#?}")) }
@@ -467,4 +474,15 @@ fn a_link_in_the_tree_leads_to_nothing_outside_the_folder() {
     sh(&kept.here, "rm d/f; echo mine > d/g");
     eventually_ok(SOON, || kept.are_same());
     assert_eq!(sh(&kept.there, "cat ../other/*"), "secret\n");
+}
+
+#[test]
+fn a_conflict_that_cannot_be_settled_holds_up_no_other_file() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let kept = Kept { here: disk.path().to_owned(), ..Kept::new() };
+    sh(&kept.here, "echo mine > both; touch -d 2020-01-01 both; chattr +i both; echo new > other");
+    sh(&kept.there, "echo theirs > both");
+    let said = kept.once_in_vain();
+    assert!(said.contains("both: "), "{said}");
+    assert_eq!(sh(&kept.there, "cat both other"), "theirs\nnew\n");
 }

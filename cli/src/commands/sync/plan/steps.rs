@@ -144,8 +144,11 @@ impl Planner<'_> {
         };
         let (mut asides, mut cleared, mut others, mut removed) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let mut replaced: HashSet<(Side, &[u8])> = HashSet::new();
+        let mut conflicts: HashSet<&[u8]> = HashSet::new();
         for (path, fate) in fates {
             match fate {
+                // The side that gives up a name gets the other side's thing in the next pass.
+                _ if folders_above(path).any(|folder| conflicts.contains(folder)) => {}
                 Fate::Nothing => {}
                 Fate::Agree => others.push(Step::Agree { path: path.clone() }),
                 Fate::Mode(on, mode) => others.push(Step::Mode { on, path: path.clone(), mode }),
@@ -163,16 +166,13 @@ impl Planner<'_> {
                 }
                 Fate::Conflict { loser } => {
                     let Some(thing) = self.states.on(loser).get(path) else { continue };
+                    conflicts.insert(path);
                     asides.push(Step::Aside { on: loser, from: path.clone(), to: (self.aside)(path, loser, thing) });
                 }
             }
         }
-        // The side that gave up a name gets the other side's thing in the next pass.
-        if !asides.is_empty() {
-            return asides;
-        }
         let (cleared, removed) = (cleared.into_iter().rev(), removed.into_iter().rev());
-        cleared.chain(others).chain(removed).collect()
+        asides.into_iter().chain(cleared).chain(others).chain(removed).collect()
     }
 }
 
