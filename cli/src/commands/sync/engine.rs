@@ -32,6 +32,8 @@ const AGAIN_AFTER: Duration = Duration::from_secs(5);
 const PASSES: usize = 50;
 /// The number of attempts to copy a file that changes meanwhile. After them, the file is copied as it is.
 const TRIES: u32 = 5;
+/// The number of attempts after which a step that is always overtaken counts as failed.
+const OVERTAKEN_MAX: u32 = 20;
 /// The delay before a new folder is looked at again. The kernel reports a new folder before it watches the folder's
 /// content.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
@@ -391,7 +393,12 @@ impl<S: Sides> Engine<S> {
         }
         let delay = match end {
             End::Done => return,
-            End::Overtaken => SOON,
+            End::Overtaken if tries < OVERTAKEN_MAX => SOON,
+            End::Overtaken => {
+                let why = "the name belongs to something that is left out, like a pipe, or it changes all the time";
+                self.report.trouble(&trouble(step.path(), &why));
+                AGAIN_AFTER
+            }
             // Somebody moved or replaced a folder on the way.
             End::Failed(why) if tries < TRIES && matches!(errno(why), Some(Errno::ENOENT | Errno::ENOTDIR)) => SOON,
             End::Failed(why) => {

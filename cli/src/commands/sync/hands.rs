@@ -10,6 +10,7 @@ use crate::commands::files::many;
 use crate::poison::unpoisoned;
 use baton_core::types::Errno;
 use baton_fs_mount::tree::Why;
+use std::fmt::Display;
 use std::io;
 use std::sync::Mutex;
 use std::time::Instant;
@@ -248,6 +249,6 @@ impl States {
 }
 
 /// Returns the text of an error, with the path that it is about.
-pub(super) fn trouble(path: &[u8], why: &Why) -> String {
+pub(super) fn trouble(path: &[u8], why: &impl Display) -> String {
     format!("{}: {why}", String::from_utf8_lossy(path))
 }

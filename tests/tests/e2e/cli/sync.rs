@@ -486,3 +486,12 @@ fn a_conflict_that_cannot_be_settled_holds_up_no_other_file() {
     assert!(said.contains("both: "), "{said}");
     assert_eq!(sh(&kept.there, "cat both other"), "theirs\nnew\n");
 }
+
+#[test]
+fn a_name_that_a_pipe_has_on_the_other_side_is_reported() {
+    let kept = Kept::new();
+    sh(&kept.here, "mkfifo taken");
+    sh(&kept.there, "echo text > taken");
+    let said = kept.once_in_vain();
+    assert!(said.contains("taken: the name belongs to something that is left out"), "{said}");
+}
