@@ -30,7 +30,7 @@ mod tests;
 mod there;
 
 use crate::cluster::{Cluster, Connected, cannot};
-use crate::commands::watch::bytes;
+use crate::commands::watch::{bytes, must_be_real};
 use crate::failure::Failure;
 use crate::names;
 use crate::say::say;
@@ -136,6 +136,7 @@ impl SyncCommand {
             connected.forget_mounts();
         }
         let path = connected.path(&self.path)?.plain();
+        must_be_real(&connected, &path)?;
         let dir = self.folder(&connected, &path)?;
         let (tell, heard) = channel();
         // Both sides are watched before they are looked at, so no change in between is missed.

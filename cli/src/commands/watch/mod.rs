@@ -60,7 +60,9 @@ impl Watch {
         let typed = self.path.as_deref();
         let at = self.cluster.connect(&typed.into_iter().collect::<Vec<_>>())?;
         let path = typed.map_or_else(|| Ok(TreePath::default()), |typed| at.path(typed))?.plain();
-        must_be_real(&at, &path)?;
+        if let Some(missing) = must_be_real(&at, &path)? {
+            complain!("{missing} does not exist yet");
+        }
         if let Some(after) = self.after {
             runtime()?.block_on(must_be_in_the_log(after, &at.addresses))?;
         }
@@ -129,9 +131,9 @@ async fn must_be_in_the_log(after: Position, addresses: &[String]) -> Result<(),
     }
 }
 
-/// Fails if the path leads through a symbolic link, because changes are reported under paths without links. A path that
-/// does not exist yet may be watched.
-fn must_be_real(at: &Connected, path: &TreePath) -> Result<(), Failure> {
+/// Fails if the path leads through a symbolic link, because changes are reported under paths without links. Returns the
+/// first folder on the way that does not exist yet.
+pub(crate) fn must_be_real(at: &Connected, path: &TreePath) -> Result<Option<TreePath>, Failure> {
     let mut above = TreePath::default();
     for part in path.parts() {
         let Part::Name(name) = part else { continue };
@@ -141,14 +143,11 @@ fn must_be_real(at: &Connected, path: &TreePath) -> Result<(), Failure> {
                 return Err(Failure::Usage(format!("{above} is a symbolic link: name the folder that it leads to")));
             }
             Ok(_) => {}
-            Err(why) if why.is(Errno::ENOENT) => {
-                complain!("{above} does not exist yet");
-                return Ok(());
-            }
+            Err(why) if why.is(Errno::ENOENT) => return Ok(Some(above)),
             Err(why) => return Err(cannot("look at", &above)(why)),
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Returns a path in the form that the nodes use.

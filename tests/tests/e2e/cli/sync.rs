@@ -495,3 +495,12 @@ fn a_name_that_a_pipe_has_on_the_other_side_is_reported() {
     let said = kept.once_in_vain();
     assert!(said.contains("taken: the name belongs to something that is left out"), "{said}");
 }
+
+#[test]
+fn a_path_through_a_link_is_refused_because_its_changes_would_not_be_heard() {
+    let kept = Kept::new();
+    sh(kept.there.parent().unwrap(), "mv kept real; ln -s real kept");
+    let mut sync = kept.begin(&[]);
+    assert_eq!(sync.wait_for_end(SOON).code(), Some(2), "{}", sync.said());
+    assert!(sync.said().contains("/kept is a symbolic link"), "{}", sync.said());
+}
