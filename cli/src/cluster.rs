@@ -97,7 +97,7 @@ impl Cluster {
         let mut mounts = mount_points();
         let addresses = self.find(&mounts, typed, local_network::ANSWERED_WITHIN)?;
         mounts.retain(|mount| mount.source.split(',').any(|address| addresses.iter().any(|ours| ours == address)));
-        let name = names::client(Path::new(&format!("baton[{}]", std::process::id())));
+        let name = names::command();
         let patience = Patience { soft: true, ..Patience::default() };
         let client = Client::new(ClientOptions { client: name.clone(), patience });
         client.set_caching(Tree::CACHING);

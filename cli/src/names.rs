@@ -4,6 +4,7 @@ use crate::failure::Failure;
 use baton_proto::connection::is_socket;
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Returns the name of this machine and the mount point, for people who look at `baton status`.
 pub(crate) fn client(mountpoint: &std::path::Path) -> String {
@@ -13,6 +14,17 @@ pub(crate) fn client(mountpoint: &std::path::Path) -> String {
         name.pop();
     }
     name
+}
+
+/// Returns a name for a command's client. Each one of a process gets another name, because a share knows its own changes
+/// by it.
+pub(crate) fn command() -> String {
+    static EARLIER: AtomicUsize = AtomicUsize::new(0);
+    let process = std::process::id();
+    match EARLIER.fetch_add(1, Ordering::Relaxed) {
+        0 => client(format!("baton[{process}]").as_ref()),
+        earlier => client(format!("baton[{process}.{earlier}]").as_ref()),
+    }
 }
 
 /// Returns the user's data folder, according to the XDG rules.

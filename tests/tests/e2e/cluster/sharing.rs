@@ -18,10 +18,11 @@ fn put(addresses: &str, text: &str, path: &str) {
     sh(Path::new("/"), &format!("echo {text} | '{binary}' put --cluster {addresses} - {path}"));
 }
 
-/// Starts three nodes, the first of which shares a folder.
-fn sharing(local: &Path) -> Cluster {
+/// Starts three nodes, the first of which shares these folders as `/host1`.
+fn sharing(locals: &[&Path]) -> Cluster {
     let mut cluster = Cluster::plan(&[(); 3].map(|()| folder("node")));
-    cluster.tell(1, &["--share", &format!("{}=/host1", local.display())]);
+    let options = Vec::from_iter(locals.iter().map(|local| format!("--share={}=/host1", local.display())));
+    cluster.tell(1, &Vec::from_iter(options.iter().map(String::as_str)));
     cluster.start_all();
     cluster
 }
@@ -31,7 +32,7 @@ fn b2_a_shared_folder_is_in_the_tree_when_its_node_runs() {
     let local = folder("shared");
     std::fs::create_dir(local.join("sub")).unwrap();
     std::fs::write(local.join("sub/song"), "la").unwrap();
-    let mut cluster = sharing(&local);
+    let mut cluster = sharing(&[&local]);
     let addresses = cluster.addresses();
     let has = |path: &str, text: &str| {
         let what = format!("{path} has {text:?}");
@@ -59,7 +60,7 @@ fn b2_a_shared_folder_is_in_the_tree_when_its_node_runs() {
 #[test]
 fn b2_a_share_that_fails_is_told_of_and_tried_again_and_its_node_goes_on() {
     let local = folder("shared").join("not-there-yet");
-    let mut cluster = sharing(&local);
+    let mut cluster = sharing(&[&local]);
     let told = format!("baton: the folder {} is not shared as /host1", local.display());
     cluster.process(1).wait_for_line(&told, SOON);
     assert!(cluster.state(1).is_some(), "the node runs");
@@ -96,4 +97,15 @@ fn b2_a_configuration_file_says_what_a_node_shares_and_serves() {
     });
     let refused = try_sh(&place, &format!("{head}baton compute add 1 2 --background"));
     assert!(refused.err.contains("no node of this cluster carries out jobs in the background"), "{refused:?}");
+}
+
+#[test]
+fn two_shares_of_one_node_hear_each_other() {
+    let [one, other] = ["one", "other"].map(folder);
+    let _cluster = sharing(&[&one, &other]);
+    // The first look of a share may find the first file.
+    for name in ["first", "second"] {
+        std::fs::write(one.join(name), "text").unwrap();
+        eventually(name, SOON, || other.join(name).exists().then_some(()));
+    }
 }
