@@ -155,6 +155,7 @@ pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, kept: Kep
 
 pub(super) fn data(reply: ReplyData, done: Done) {
     match done {
+        Done::Data(pieces) if pieces.len() == 1 => reply.data(&pieces[0]),
         Done::Data(pieces) => reply.data_vectored(&Vec::from_iter(pieces.iter().map(|piece| IoSlice::new(piece)))),
         other => unexpected(reply, &other),
     }
