@@ -40,22 +40,21 @@ pub(super) fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {
     let options = if rustix::process::geteuid().is_root() { "-ic" } else { "-i" };
     let status = Command::new("umount").arg(options).args(arguments).status().map_err(Failure::io("run umount"))?;
     let hurries = arguments.iter().any(|word| word == "-l" || word == "-f");
-    if status.success()
-        && !hurries
-        && let Some((mount, serial)) = mount.zip(serial)
-        && mount.serial() != Some(serial)
-        && !wait_for_end(serial)
-    {
-        complain!("{} is unmounted, but its last changes are still being sent", mount.path.display());
+    // A bind mount may still use the file system, and then its process stays.
+    let ending = mount.zip(serial).filter(|(mount, serial)| status.success() && mount.serial() != Some(*serial));
+    if let Some((mount, serial)) = ending.filter(|_| !hurries) {
+        wait_for_end(&mount.path, serial);
     }
     Ok(status.code().map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8)))
 }
 
-/// Returns whether the process has ended in time. Another thread connects, because any user can take the socket's name
+/// Waits for the end of a mount's process. Another thread connects, because any user can take the socket's name
 /// and keep even a `connect` waiting.
-fn wait_for_end(serial: u64) -> bool {
+fn wait_for_end(mountpoint: &Path, serial: u64) {
     let (tell, told) = std::sync::mpsc::channel();
     let wait = move || UnixStream::connect_addr(&socket_of(serial)?)?.read_exact(&mut [0]);
     std::thread::spawn(move || tell.send(wait()));
-    told.recv_timeout(PATIENCE).is_ok()
+    if told.recv_timeout(PATIENCE).is_err() {
+        complain!("{} is unmounted, but its last changes are still being sent", mountpoint.display());
+    }
 }
