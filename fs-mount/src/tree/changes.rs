@@ -97,7 +97,7 @@ impl Tree {
             let file = match self.look(path) {
                 Ok(found) => self.open_for(found.ino, false, true)?,
                 Err(why) if why.is(Errno::ENOENT) => {
-                    let (dir, name) = self.place(path)?;
+                    let (dir, name) = self.place_for_file(path)?;
                     self.create_or_open(dir, name, mode, false)?
                 }
                 Err(why) => return Err(why),

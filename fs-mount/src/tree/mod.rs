@@ -169,6 +169,11 @@ impl Tree {
         }
     }
 
+    /// Returns the [`place`](Self::place) for a new file. Fails if the path is typed like a directory.
+    pub fn place_for_file<'p>(&self, path: &'p TreePath) -> Result<(Ino, &'p Name), Why> {
+        if path.is_dir() { Err(Errno::EISDIR.into()) } else { self.place(path) }
+    }
+
     pub fn read_link(&self, ino: Ino) -> Result<Bytes, Errno> {
         match self.ask(ReadLink { ino })? {
             Answer::Target(target) => Ok(target),

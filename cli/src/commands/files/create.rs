@@ -32,7 +32,7 @@ impl OnFiles for Create {
         each(&self.path, |typed| {
             let path = at.path(typed)?;
             let make = || -> Result<(), Why> {
-                let (dir, name) = at.tree.place(&path)?;
+                let (dir, name) = at.tree.place_for_file(&path)?;
                 at.tree.create(dir, name, mode)?;
                 Ok(())
             };

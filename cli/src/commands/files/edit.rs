@@ -44,7 +44,7 @@ impl OnFiles for Edit {
 
     fn run(&self, at: &Connected) -> Result<(), Failure> {
         let path = at.path(&self.path)?;
-        let (_, name) = at.tree.place(&path).map_err(cannot("edit", &path))?;
+        let (_, name) = at.tree.place_for_file(&path).map_err(cannot("edit", &path))?;
         let (file, old) = match read(at, &path) {
             Ok((file, old)) => (Some(file), old),
             Err(Why::Refused(Errno::ENOENT)) => (None, Vec::new()),

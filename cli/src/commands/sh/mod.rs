@@ -154,13 +154,20 @@ impl Shell {
     }
 }
 
-/// Replaces a file's content with a text.
+/// Replaces a file's content with a text. The file keeps its owner and its other names.
 fn write(at: &Connected, path: &OsStr, text: &[u8]) -> Result<(), Failure> {
     let path = at.path(path)?;
-    let store = || -> Result<u64, Why> {
-        let (dir, name) = at.tree.place(&path)?;
-        let mode = at.tree.look_in(dir, name).map_or_else(|_| new_mode(0o666), |there| there.mode & 0o777);
-        at.tree.store_stream((dir, name), mode, RenameHow::Replace, text, |_| {})
+    let store = || -> Result<(), Why> {
+        loop {
+            match at.tree.open_file(&path) {
+                Ok(file) if file.replace(text.to_vec().into())? => return Ok(()),
+                Ok(_changed_meanwhile) => {}
+                Err(why) if why.is(Errno::ENOENT) => break,
+                Err(why) => return Err(why),
+            }
+        }
+        let place = at.tree.place_for_file(&path)?;
+        at.tree.store_stream(place, new_mode(0o666), RenameHow::Replace, text, |_| {}).map(drop)
     };
-    store().map(drop).map_err(cannot("write", &path))
+    store().map_err(cannot("write", &path))
 }
