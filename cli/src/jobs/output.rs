@@ -10,7 +10,7 @@ use super::records::{Records, result_name};
 use super::task::Task;
 use super::trouble::{Trouble, cannot};
 use baton_core::meta::ops::RenameHow;
-use baton_core::types::{Errno, Ino, Kind, Name};
+use baton_core::types::{Attr, Errno, Ino, Kind, Name};
 use baton_fs_mount::tree::{Tree, Why};
 use std::io::{BufWriter, Write};
 use std::path::Path;
@@ -23,6 +23,8 @@ pub(super) struct Output<'t> {
     folder: Ino,
     name: Name,
     mode: u16,
+    /// The file that the result replaces.
+    old: Option<Attr>,
     /// The place of the result, for people.
     path: String,
 }
@@ -32,13 +34,24 @@ impl<'t> Output<'t> {
         let Some((path, mode)) = &task.output else {
             let folder = records.folder()?.ok_or(Trouble::NoJob(number))?;
             let path = format!("the result of job {number}");
-            return Ok(Output { tree: records.tree(), folder, name: result_name(number), mode: 0o600, path });
+            return Ok(Output {
+                tree: records.tree(),
+                folder,
+                name: result_name(number),
+                mode: 0o600,
+                old: None,
+                path,
+            });
         };
-        let (folder, name) = caller.place(path).map_err(cannot("write", path))?;
-        if path.is_dir() || caller.look_in(folder, name).is_ok_and(|there| there.kind == Kind::Directory) {
-            return Err(cannot::<Why>("write", path)(Errno::EISDIR.into()));
+        let (folder, name) = caller.place_for_file(path).map_err(cannot("write", path))?;
+        let old = caller.look_in(folder, name).ok();
+        match old.as_ref().map(|old| old.kind) {
+            Some(Kind::Directory) => Err(cannot("write", path)(Errno::EISDIR)),
+            Some(Kind::Symlink) => {
+                Err(Trouble::Fails(format!("{path} is a symbolic link: name the file that it leads to")))
+            }
+            _ => Ok(Output { tree: caller, folder, name: name.clone(), mode: *mode, old, path: path.to_string() }),
         }
-        Ok(Output { tree: caller, folder, name: name.clone(), mode: *mode, path: path.to_string() })
     }
 
     /// Removes what was written under the hidden name, if there is anything.
@@ -67,11 +80,13 @@ impl<'t> Output<'t> {
             // The end of the pipe is the end of the file. After an error, the rest of the buffer must not be written.
             drop(out.into_parts());
             // Look at the storing thread first: if storing fails, computing fails as a consequence.
-            storing.join().unwrap_or(Err(Errno::EIO.into())).map_err(cannot::<Why>("write", &self.path))?;
-            if computed.is_err() {
+            let ino = storing.join().unwrap_or(Err(Errno::EIO.into())).map_err(cannot::<Why>("write", &self.path))?;
+            let inherit = |old| self.tree.copy_owner(old, ino).map_err(cannot("write", &self.path));
+            let outcome = computed.and_then(|()| self.old.as_ref().map_or(Ok(()), inherit));
+            if outcome.is_err() {
                 self.clear(part)?;
             }
-            computed
+            outcome
         })
     }
 

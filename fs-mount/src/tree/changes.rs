@@ -84,6 +84,17 @@ impl Tree {
         attr(self.change(SetAttr { ino, mode: Some(mode), mtime: mtime.map(SetTime::At), ..SET_NOTHING })?)
     }
 
+    /// Gives an object the group and the owner of another one, as far as this user may.
+    pub fn copy_owner(&self, from: &Attr, ino: Ino) -> Result<(), Errno> {
+        for (uid, gid) in [(None, Some(from.gid)), (Some(from.uid), None)] {
+            match self.change(SetAttr { ino, uid, gid, ..SET_NOTHING }) {
+                Ok(_) | Err(Errno::EPERM) => {}
+                Err(errno) => return Err(errno),
+            }
+        }
+        Ok(())
+    }
+
     /// Cuts a file that is open for writing to this length.
     pub(super) fn cut(&self, ino: Ino, size: u64) -> Result<(), Errno> {
         self.change(SetAttr { ino, size: Some(size), opened: true, ..SET_NOTHING })?;

@@ -153,14 +153,14 @@ impl Tree {
         how: RenameHow,
         source: impl Read,
         sent: impl FnMut(u64),
-    ) -> Result<u64, Why> {
+    ) -> Result<(), Why> {
         let part = unique_part_name(Some(name));
-        let stored = self.stage((dir, &part), mode, source, sent)?;
+        self.stage((dir, &part), mode, source, sent)?;
         if let Err(errno) = self.rename((dir, &part), (dir, name), how) {
             let _gone = self.remove(dir, &part, Kind::File);
             return Err(errno.into());
         }
-        Ok(stored)
+        Ok(())
     }
 
     /// Stores bytes under a temporary name. The caller renames the file as the last step. After a failure, no
@@ -171,12 +171,12 @@ impl Tree {
         mode: u16,
         mut source: impl Read,
         mut sent: impl FnMut(u64),
-    ) -> Result<u64, Why> {
+    ) -> Result<Ino, Why> {
         let file = self.create(dir, part, PART_MODE)?;
         let mut store = || {
-            let stored = file.write_from(0, &mut source, &mut sent)?;
+            file.write_from(0, &mut source, &mut sent)?;
             self.set_mode_and_time(file.attr.ino, mode, None)?;
-            Ok(stored)
+            Ok(file.attr.ino)
         };
         let outcome = store();
         if outcome.is_err() {

@@ -109,7 +109,7 @@ fn store(at: &Connected, path: &TreePath, old: Option<&OpenFile<'_>>, new: &[u8]
 fn make(at: &Connected, path: &TreePath, mode: u16, text: &[u8]) -> Result<bool, Why> {
     match at.tree.store_stream(at.tree.place(path)?, mode, RenameHow::NoReplace, text, |_| {}) {
         Err(Why::Refused(Errno::EEXIST)) => Ok(false),
-        stored => stored.map(|_| true),
+        stored => stored.map(|()| true),
     }
 }
 

@@ -167,7 +167,7 @@ fn write(at: &Connected, path: &OsStr, text: &[u8]) -> Result<(), Failure> {
             }
         }
         let place = at.tree.place_for_file(&path)?;
-        at.tree.store_stream(place, new_mode(0o666), RenameHow::Replace, text, |_| {}).map(drop)
+        at.tree.store_stream(place, new_mode(0o666), RenameHow::Replace, text, |_| {})
     };
     store().map_err(cannot("write", &path))
 }

@@ -115,7 +115,7 @@ impl There {
             let (dir, name) = self.location(&beside)?;
             match self.tree().store_stream((dir, &name), mode, RenameHow::NoReplace, &content, |_| {}) {
                 Err(why) if errno(&why) == Some(Errno::EEXIST) => {}
-                outcome => return outcome.map(|_| beside),
+                outcome => return outcome.map(|()| beside),
             }
         }
         Err(Errno::EEXIST.into())

@@ -301,3 +301,9 @@ fn the_shells_write_changes_only_the_content() {
     place.fails(r#"printf "write $T/new/\nend\n" | baton sh"#, 1, "it is a folder");
     place.fails("baton create $T/new/", 1, "it is a folder");
 }
+
+#[test]
+fn a_result_keeps_the_owner_of_its_file_and_replaces_no_link() {
+    let (_cluster, place) = keeps_access("owner", "baton compute sort 2 1 -o $T/real");
+    place.fails("baton compute sort 2 1 -o $T/link", 1, "is a symbolic link");
+}
