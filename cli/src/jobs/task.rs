@@ -58,7 +58,7 @@ fn path(bytes: &Bytes) -> Result<TreePath, Trouble> {
     if bytes.len() > PATH_MAX {
         return Err(wrong(format!("a path may have {PATH_MAX} bytes")));
     }
-    Ok(TreePath::parse(bytes).map_err(|bad| wrong(format!("{text}: {bad}")))?.plain())
+    TreePath::parse(bytes).map_err(|bad| wrong(format!("{text}: {bad}")))
 }
 
 impl File {

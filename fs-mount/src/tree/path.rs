@@ -23,6 +23,15 @@ impl TreePath {
         Ok(TreePath { parts: parts.collect::<Result<_, _>>()?, is_dir })
     }
 
+    /// Returns a text from which [`parse`](Self::parse) makes the same path.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let parts = self.parts.iter().map(|part| match part {
+            Part::Up => &b".."[..],
+            Part::Name(name) => name.as_bytes(),
+        });
+        parts.flat_map(|part| [b"/", part].concat()).chain(self.is_dir().then_some(b'/')).collect()
+    }
+
     pub fn parts(&self) -> &[Part] {
         &self.parts
     }

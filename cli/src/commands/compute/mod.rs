@@ -4,7 +4,6 @@ mod follow;
 mod show;
 
 use super::files::{Usual, new_mode};
-use super::watch::bytes;
 use crate::cluster::Connected;
 use crate::failure::Failure;
 use crate::interrupt;
@@ -208,15 +207,15 @@ impl Order<'_> {
             Input::Numbers(text) => job.text = text.clone().into(),
             Input::Files(files) => {
                 for typed in *files {
-                    let (path, shown) = (bytes(&at.path(typed)?.plain()), typed.as_bytes().to_vec());
+                    let (path, shown) = (at.path(typed)?.to_bytes(), typed.as_bytes().to_vec());
                     job.inputs.push(JobInput { path: path.into(), shown: shown.into() });
                 }
             }
         }
         if let Some(typed) = self.output {
-            let path = at.path(typed)?.plain();
+            let path = at.path(typed)?;
             job.mode = at.tree.look(&path).map_or_else(|_| new_mode(0o666), |there| there.mode & 0o777).into();
-            job.output = bytes(&path).into();
+            job.output = path.to_bytes().into();
         }
         Ok(job)
     }

@@ -307,3 +307,13 @@ fn a_result_keeps_the_owner_of_its_file_and_replaces_no_link() {
     let (_cluster, place) = keeps_access("owner", "baton compute sort 2 1 -o $T/real");
     place.fails("baton compute sort 2 1 -o $T/link", 1, "is a symbolic link");
 }
+
+#[test]
+fn a_job_resolves_its_paths_like_any_other_command() {
+    let place = shared("paths");
+    place.sh("mkdir -p all/new; ln -s all/new now; echo 1 > list; echo 2 > all/list; baton put . $T");
+    assert_eq!(place.sh("baton compute sum $T/now/../list"), "2\n");
+    place.sh("baton compute sort 3 -o $T/now/../list");
+    place.fails("baton compute sort 4 -o $T/list/", 1, "it is a folder");
+    assert_eq!(place.sh("baton cat $T/list $T/all/list"), "1\n3\n");
+}
