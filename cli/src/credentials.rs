@@ -9,6 +9,7 @@ use crate::failure::Failure;
 use crate::names;
 use baton_proto::connection::Credentials;
 use clap::Args;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -46,6 +47,16 @@ impl Told {
     /// Returns these options, or the others if these say nothing.
     pub(crate) fn or(self, other: Told) -> Told {
         if self == Told::default() { other } else { self }
+    }
+
+    /// Returns these options as the arguments for another process.
+    pub(crate) fn arguments(&self) -> Vec<&OsStr> {
+        match self {
+            Told { plaintext: true, .. } => vec!["--plaintext".as_ref()],
+            Told { key: Some(key), .. } => vec!["--key".as_ref(), key.as_ref()],
+            Told { secret: Some(secret), .. } => vec!["--secret".as_ref(), secret.as_ref()],
+            _ => Vec::new(),
+        }
     }
 
     /// Reads the credentials, and makes them those of this process.

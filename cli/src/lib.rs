@@ -147,7 +147,7 @@ fn run(Cli { command, told }: Cli) -> Result<(), Failure> {
         Command::Sh(sh) => sh.run(),
         Command::Watch(watch) => watch.run(),
         Command::Sync(sync) => sync.run(),
-        Command::Compute(compute) => compute.run(),
+        Command::Compute(compute) => compute.run(&told),
         Command::Job(jobs) => jobs.run(),
         Command::Completions(completions) => completions.run(Cli::command()),
         Command::Manual(manual) => manual.run(Cli::command()),

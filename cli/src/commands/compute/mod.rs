@@ -5,6 +5,7 @@ mod show;
 
 use super::files::{Usual, new_mode};
 use crate::cluster::Connected;
+use crate::credentials::Told;
 use crate::failure::Failure;
 use crate::interrupt;
 use crate::say::say;
@@ -148,21 +149,21 @@ enum Input<'a> {
 }
 
 impl Compute {
-    pub(crate) fn run(&self) -> Result<(), Failure> {
+    pub(crate) fn run(&self, keys: &Told) -> Result<(), Failure> {
         let of = |function, what| Order { function, what, by_number: false, output: None };
         let files = Input::Files;
         match &self.what {
-            What::Add(add) => add.how.carry_out(&of(JobFunction::Sum, numbers(&add.numbers)?)),
-            What::Sum(sum) => sum.how.carry_out(&of(JobFunction::Sum, files(std::slice::from_ref(&sum.path)))),
+            What::Add(add) => add.how.carry_out(keys, &of(JobFunction::Sum, numbers(&add.numbers)?)),
+            What::Sum(sum) => sum.how.carry_out(keys, &of(JobFunction::Sum, files(std::slice::from_ref(&sum.path)))),
             What::Count(count) => {
-                count.how.carry_out(&of(JobFunction::Count, files(std::slice::from_ref(&count.path))))
+                count.how.carry_out(keys, &of(JobFunction::Count, files(std::slice::from_ref(&count.path))))
             }
-            What::Sha256(sha256) => sha256.how.carry_out(&of(JobFunction::Sha256, files(&sha256.path))),
+            What::Sha256(sha256) => sha256.how.carry_out(keys, &of(JobFunction::Sha256, files(&sha256.path))),
             What::Sort(sort) => {
                 let what = numbers_or_file(&sort.what)?;
                 let by_number = sort.numeric || matches!(what, Input::Numbers(_));
                 let output = sort.output.as_deref();
-                sort.how.carry_out(&Order { function: JobFunction::Sort, what, by_number, output })
+                sort.how.carry_out(keys, &Order { function: JobFunction::Sort, what, by_number, output })
             }
         }
     }
@@ -222,7 +223,7 @@ impl Order<'_> {
 }
 
 impl How {
-    fn carry_out(&self, order: &Order<'_>) -> Result<(), Failure> {
+    fn carry_out(&self, keys: &Told, order: &Order<'_>) -> Result<(), Failure> {
         let _cleanly = interrupt::cleanly()?;
         let at = self.usual.cluster.connect(&order.paths())?;
         let job = Job { background: self.background, ..order.job(&at)? };
@@ -231,7 +232,7 @@ impl How {
         drop(at);
         let mut following = Following::begin(nodes, job)?;
         if self.background {
-            return self.leave(&mut following);
+            return self.leave(keys, &mut following);
         }
         let mut shown = Shown::new(self.usual.json, self.then.clone());
         let outcome = following.hear(&mut |news| shown.take(news));
@@ -244,12 +245,13 @@ impl How {
 
     /// Prints the job's number. If a command is to run at the job's end, leaves a process behind that waits for the
     /// job.
-    fn leave(&self, following: &mut Following) -> Result<(), Failure> {
+    fn leave(&self, keys: &Told, following: &mut Following) -> Result<(), Failure> {
         following.hear(&mut |news| Ok(news.job.is_none()))?;
         let number = following.number().unwrap_or_default();
         if let Some(then) = &self.then {
             let program = std::env::current_exe().map_err(Failure::io("find the program itself"))?;
             let mut waits = Command::new(program);
+            waits.args(keys.arguments());
             waits.args(["job", "wait", &number.to_string(), "--cluster", &following.nodes().join(","), "--then"]);
             // That process must not keep a reader of this one's output waiting, and Ctrl-C here must not end it.
             waits.arg(then).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);

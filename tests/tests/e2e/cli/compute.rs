@@ -79,7 +79,8 @@ fn d4_files_are_computed_as_the_systems_own_programs_do() {
 #[test]
 fn d5_a_job_in_the_background_calls_back_when_it_is_done() {
     let place = shared("d5");
-    let number = place.sh("baton compute sort 9 2 7 --background --then 'cat > called; mv called back'");
+    let number = place.sh("secret=$BATON_SECRET_FILE; unset BATON_SECRET_FILE
+         baton compute sort 9 2 7 --secret $secret --background --then 'cat > called; mv called back'");
     let number = number.trim_end();
     let called = place.here.join("back");
     eventually("the command was run", SOON, || called.exists().then_some(()));
