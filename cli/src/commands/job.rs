@@ -104,7 +104,7 @@ impl Wait {
         let _cleanly = interrupt::cleanly()?;
         let mut following =
             Following::of(nodes_of(&self.usual.cluster.addresses(&[], ANSWERED_WITHIN)?)?, self.number)?;
-        let mut shown = Shown::new(self.usual.json, self.then.clone());
+        let mut shown = Shown::new(self.usual.json, self.then.clone())?;
         following.hear(&mut |news| shown.take(news))?;
         shown.end()
     }

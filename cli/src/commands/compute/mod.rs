@@ -234,7 +234,7 @@ impl How {
         if self.background {
             return self.leave(keys, &mut following);
         }
-        let mut shown = Shown::new(self.usual.json, self.then.clone());
+        let mut shown = Shown::new(self.usual.json, self.then.clone())?;
         let outcome = following.hear(&mut |news| shown.take(news));
         if !matches!(outcome, Err(Failure::Unreachable(_))) {
             following.forget();

@@ -6,8 +6,9 @@ use baton_proto::v1::{JobNews, JobRow, JobState};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
 use std::ffi::OsString;
-use std::io::{self, ErrorKind, Write};
-use std::process::{Child, Command, Stdio};
+use std::fs::File;
+use std::io::{self, ErrorKind, Seek, Write};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
@@ -16,9 +17,9 @@ const JSON_MAX: usize = 4 << 20;
 
 pub(in crate::commands) struct Shown {
     json: bool,
-    /// The command that receives the result.
-    then: Option<OsString>,
-    command: Option<Child>,
+    /// The command that receives the result, and the result so far. The command could not tell a broken pipe from the
+    /// result's end, so it starts only when all is there.
+    then: Option<(OsString, File)>,
     /// The result, for JSON.
     kept: Vec<u8>,
     bar: ProgressBar,
@@ -27,11 +28,12 @@ pub(in crate::commands) struct Shown {
 }
 
 impl Shown {
-    pub(in crate::commands) fn new(json: bool, then: Option<OsString>) -> Shown {
+    pub(in crate::commands) fn new(json: bool, then: Option<OsString>) -> Result<Shown, Failure> {
+        let then = then.map(|then| Ok((then, tempfile::tempfile()?))).transpose().map_err(not_kept)?;
         let style = "{wide_bar} {binary_bytes}/{binary_total_bytes}  {msg}";
         let style = ProgressStyle::with_template(style).unwrap_or_else(|_| ProgressStyle::default_bar());
         let bar = ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::hidden()).with_style(style);
-        Shown { json, then, command: None, kept: Vec::new(), bar, began: Instant::now(), last: None }
+        Ok(Shown { json, then, kept: Vec::new(), bar, began: Instant::now(), last: None })
     }
 
     /// Takes a message about the job. Returns whether there is more to hear.
@@ -65,8 +67,8 @@ impl Shown {
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<bool, Failure> {
-        if self.then.is_some() {
-            return self.hand_over(bytes).map(|()| true);
+        if let Some((_, result)) = &mut self.then {
+            return result.write_all(bytes).map(|()| true).map_err(not_kept);
         }
         if self.json {
             self.kept.extend_from_slice(bytes);
@@ -81,22 +83,6 @@ impl Shown {
         }
     }
 
-    /// Gives a part of the result to the command, which is started with the first part.
-    fn hand_over(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        let Some(then) = &self.then else { return Ok(()) };
-        if self.command.is_none() {
-            let mut command = Command::new("sh");
-            let started = command.arg("-c").arg(then).stdin(Stdio::piped()).spawn();
-            self.command = Some(started.map_err(Failure::io("run sh"))?);
-        }
-        let Some(input) = self.command.as_mut().and_then(|command| command.stdin.as_mut()) else { return Ok(()) };
-        match input.write_all(bytes) {
-            // The command does not want to read everything.
-            Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-            written => written.map_err(Failure::io("give the result to the command")),
-        }
-    }
-
     /// Ends the output after the job has ended. Fails if the job has no result.
     pub(in crate::commands) fn end(mut self) -> Result<(), Failure> {
         self.bar.finish_and_clear();
@@ -107,13 +93,10 @@ impl Shown {
             JobState::Cancelled => return Err(Failure::Failed(format!("job {} was cancelled", row.number))),
             JobState::Done | JobState::Unspecified | JobState::Waiting | JobState::Running | JobState::Publishing => {}
         }
-        if self.then.is_some() {
-            self.hand_over(b"")?;
-        }
-        if let Some(mut command) = self.command.take() {
-            // This ends the command's input.
-            drop(command.stdin.take());
-            let status = command.wait().map_err(Failure::io("wait for the command"))?;
+        if let Some((then, mut result)) = self.then {
+            result.rewind().map_err(not_kept)?;
+            let status =
+                Command::new("sh").arg("-c").arg(then).stdin(result).status().map_err(Failure::io("run sh"))?;
             if !status.success() {
                 return Err(Failure::Failed(format!("the job is done, and the command ended with {status}")));
             }
@@ -122,4 +105,8 @@ impl Shown {
         }
         Ok(())
     }
+}
+
+fn not_kept(error: io::Error) -> Failure {
+    Failure::io(format!("keep the result in {}", std::env::temp_dir().display()))(error)
 }

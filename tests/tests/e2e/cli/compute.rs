@@ -318,3 +318,13 @@ fn a_job_resolves_its_paths_like_any_other_command() {
     place.fails("baton compute sort 4 -o $T/list/", 1, "it is a folder");
     assert_eq!(place.sh("baton cat $T/list $T/all/list"), "1\n3\n");
 }
+
+/// Stores `$T/long`, which is sorted already, and much longer than the buffers of a connection.
+const PUT_LONG: &str = "seq -f %09999g 3200 | baton put - $T/long";
+
+#[test]
+fn the_command_after_a_job_gets_the_whole_result_though_its_caller_dies() {
+    let place = shared("whole");
+    place.sh(PUT_LONG);
+    assert_eq!(place.sh("baton compute sort $T/long --then 'kill -9 $PPID; wc -l' | cat || true"), "3200\n");
+}
