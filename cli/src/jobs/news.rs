@@ -8,7 +8,6 @@ use baton_core::types::{Ino, Version};
 use baton_fs_mount::tree::Why;
 use baton_proto::v1::{JobCaller, JobNews, JobState};
 use bytes::Bytes;
-use std::io::{self, Write};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::Sender;
 use tonic::Status;
@@ -17,8 +16,8 @@ use tonic::Status;
 const TELL_EVERY: Duration = Duration::from_secs(1);
 /// The interval at which the node looks whether the record has changed.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
-/// The size of the parts in which the result is sent.
-const PART: usize = 256 << 10;
+/// The size of the parts in which the result is read and sent.
+const PART: u32 = 256 << 10;
 
 pub(super) type Tell = Sender<Result<JobNews, Status>>;
 
@@ -69,27 +68,14 @@ fn tell_result(records: &Records, number: u32, skip: u64, tell: &Tell) -> Result
     let tree = records.tree();
     let read = || -> Result<(), Why> {
         let found = tree.look_in(folder, &records::result_name(number))?;
-        tree.open(found.ino)?.read_into(skip, &mut Parts(tell), |_| {})?;
+        let file = tree.open(found.ino)?;
+        for offset in (skip..file.attr.size).step_by(PART as usize) {
+            let result = file.read_at(offset, PART)?.concat().into();
+            if tell.blocking_send(Ok(JobNews { job: None, result })).is_err() {
+                break;
+            }
+        }
         Ok(())
     };
-    match read() {
-        // Nobody listens any more.
-        Err(Why::Local(_)) => Ok(()),
-        outcome => outcome.map_err(cannot("read the result of job", number)),
-    }
-}
-
-struct Parts<'t>(&'t Tell);
-
-impl Write for Parts<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let part = &bytes[..bytes.len().min(PART)];
-        let news = JobNews { job: None, result: Bytes::copy_from_slice(part) };
-        self.0.blocking_send(Ok(news)).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
-        Ok(part.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+    read().map_err(cannot("read the result of job", number))
 }

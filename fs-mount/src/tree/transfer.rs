@@ -254,6 +254,14 @@ impl OpenFile<'_> {
         }
     }
 
+    /// Reads a range with one request. The caller answers for its memory, so a slow one holds up no transfer.
+    pub fn read_at(&self, offset: u64, len: u32) -> Result<Vec<Bytes>, Errno> {
+        match self.tree.call(Call::Read { ino: self.attr.ino, offset, len, pages: false })? {
+            Done::Data(pieces) => Ok(pieces),
+            _ => Err(Errno::EIO),
+        }
+    }
+
     /// Whether the file still has the content that it had when it was opened.
     pub fn is_unchanged(&self) -> Result<bool, Errno> {
         Ok(self.tree.attr_of(self.attr.ino)?.content == self.attr.content)

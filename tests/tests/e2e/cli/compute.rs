@@ -328,3 +328,18 @@ fn the_command_after_a_job_gets_the_whole_result_though_its_caller_dies() {
     place.sh(PUT_LONG);
     assert_eq!(place.sh("baton compute sort $T/long --then 'kill -9 $PPID; wc -l' | cat || true"), "3200\n");
 }
+
+#[test]
+fn callers_that_do_not_read_their_results_hold_up_nobody() {
+    let mut cluster = Cluster::plan(&[folder("node")]);
+    cluster.start_all();
+    let place = place(&cluster, "unread");
+    place.sh(PUT_LONG);
+    let said = place.sh("job=$(baton compute sort $T/long --background)
+         beside_readers() {
+             if [ $1 = 0 ]; then baton compute add 1 2; return; fi
+             baton job wait $job | { head -c 1; beside_readers $(($1 - 1)); }
+         }
+         beside_readers 6");
+    assert_eq!(said, "0000003\n");
+}
