@@ -98,6 +98,8 @@ impl<S: Io, Side> Stream<S, Side> {
             let len = data.len();
             self.records.send(data, &mut self.outgoing).map_err(invalid)?;
             self.sealed = len;
+        } else if OutboundChunks::new(data).len() < self.sealed {
+            return Poll::Ready(Err(io::Error::new(ErrorKind::InvalidInput, "a pending write was not repeated")));
         }
         ready!(self.poll_sent(context))?;
         Poll::Ready(Ok(std::mem::take(&mut self.sealed)))

@@ -12,8 +12,10 @@ use rustls::ContentType;
 use rustls::client::ClientConnectionData;
 use rustls::server::ServerConnectionData;
 use std::io::{ErrorKind, IoSlice};
+use std::pin::Pin;
 use std::sync::Arc;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use std::task::{Context, Poll, Waker};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex};
 use tokio::{join, try_join};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -101,6 +103,15 @@ async fn a_write_leaves_nothing_for_the_flush() {
     };
     join!(write, node.read_exact(&mut got)).1.unwrap();
     assert!(got == vec![7; WIDE]);
+}
+
+#[tokio::test]
+async fn a_pending_write_cannot_be_repeated_with_fewer_bytes() {
+    let (mut client, _node) = pair().await;
+    let mut write = |len| Pin::new(&mut client).poll_write(&mut Context::from_waker(Waker::noop()), &vec![7; len]);
+    while let Poll::Ready(Ok(_)) = write(WIDE) {}
+    assert!(write(WIDE).is_pending());
+    assert!(matches!(write(1), Poll::Ready(Err(_))));
 }
 
 #[tokio::test]
