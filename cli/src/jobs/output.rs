@@ -73,20 +73,19 @@ impl<'t> Output<'t> {
         let (source, out) = std::io::pipe().map_err(|error| Trouble::Passes(format!("cannot make a pipe: {error}")))?;
         std::thread::scope(|scope| {
             // The file is created at once, so a failure to write is known before much is read.
-            let storing = scope.spawn(move || self.tree.stage((self.folder, part), self.mode, source, |_| {}));
+            let storing =
+                scope.spawn(move || self.tree.stage((self.folder, part), self.mode, self.old.as_ref(), source, |_| {}));
             let mut out = BufWriter::with_capacity(BUFFER, out);
             let computed = compute(task, caller, scratch, beat, &mut out)
                 .and_then(|()| out.flush().map_err(|error| Trouble::Fails(error.to_string())));
             // The end of the pipe is the end of the file. After an error, the rest of the buffer must not be written.
             drop(out.into_parts());
             // Look at the storing thread first: if storing fails, computing fails as a consequence.
-            let ino = storing.join().unwrap_or(Err(Errno::EIO.into())).map_err(cannot::<Why>("write", &self.path))?;
-            let inherit = |old| self.tree.copy_owner(old, ino).map_err(cannot("write", &self.path));
-            let outcome = computed.and_then(|()| self.old.as_ref().map_or(Ok(()), inherit));
-            if outcome.is_err() {
+            storing.join().unwrap_or(Err(Errno::EIO.into())).map_err(cannot::<Why>("write", &self.path))?;
+            if computed.is_err() {
                 self.clear(part)?;
             }
-            outcome
+            computed
         })
     }
 

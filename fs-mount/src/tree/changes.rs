@@ -85,7 +85,7 @@ impl Tree {
     }
 
     /// Gives an object the group and the owner of another one, as far as this user may.
-    pub fn copy_owner(&self, from: &Attr, ino: Ino) -> Result<(), Errno> {
+    pub(super) fn copy_owner(&self, from: &Attr, ino: Ino) -> Result<(), Errno> {
         for (uid, gid) in [(None, Some(from.gid)), (Some(from.uid), None)] {
             match self.change(SetAttr { ino, uid, gid, ..SET_NOTHING }) {
                 Ok(_) | Err(Errno::EPERM) => {}

@@ -155,7 +155,7 @@ impl Tree {
         sent: impl FnMut(u64),
     ) -> Result<(), Why> {
         let part = unique_part_name(Some(name));
-        self.stage((dir, &part), mode, source, sent)?;
+        self.stage((dir, &part), mode, None, source, sent)?;
         if let Err(errno) = self.rename((dir, &part), (dir, name), how) {
             let _gone = self.remove(dir, &part, Kind::File);
             return Err(errno.into());
@@ -164,19 +164,24 @@ impl Tree {
     }
 
     /// Stores bytes under a temporary name. The caller renames the file as the last step. After a failure, no
-    /// incomplete file is left.
+    /// incomplete file is left. If the file is to replace an `old` one, it gets that one's owner and mode.
     pub fn stage(
         &self,
         (dir, part): (Ino, &Name),
         mode: u16,
+        old: Option<&Attr>,
         mut source: impl Read,
         mut sent: impl FnMut(u64),
-    ) -> Result<Ino, Why> {
+    ) -> Result<(), Why> {
         let file = self.create(dir, part, PART_MODE)?;
         let mut store = || {
             file.write_from(0, &mut source, &mut sent)?;
-            self.set_mode_and_time(file.attr.ino, mode, None)?;
-            Ok(file.attr.ino)
+            let old = old.filter(|old| old.kind == Kind::File);
+            if let Some(old) = old {
+                self.copy_owner(old, file.attr.ino)?;
+            }
+            self.set_mode_and_time(file.attr.ino, old.map_or(mode, |old| old.mode & 0o777), None)?;
+            Ok(())
         };
         let outcome = store();
         if outcome.is_err() {
@@ -194,7 +199,7 @@ impl Tree {
 
 impl OpenFile<'_> {
     /// Writes all bytes of the source to the file, from `offset` on, and truncates the file after them.
-    fn write_from(&self, offset: u64, source: &mut impl Read, sent: &mut impl FnMut(u64)) -> Result<u64, Why> {
+    fn write_from(&self, offset: u64, source: &mut impl Read, sent: &mut impl FnMut(u64)) -> Result<(), Why> {
         let mut under_way: VecDeque<(Taken<'_>, u64, Waiting)> = VecDeque::new();
         let mut at = offset;
         let mut is_all = false;
@@ -222,7 +227,7 @@ impl OpenFile<'_> {
         if self.attr.size > at {
             self.tree.cut(self.attr.ino, at)?;
         }
-        Ok(at - offset)
+        Ok(())
     }
 
     /// Writes the file's bytes from `offset` on to `into`, in order. A file may change between two requests:

@@ -283,7 +283,8 @@ impl Sender<'_> {
         let tree = &self.at.tree;
         let (dir, name) = tree.place(to).map_err(cannot("write", to))?;
         let (part, input) = (unique_part_name(Some(name)), Stoppable(io::stdin().lock()));
-        let staged = tree.stage((dir, &part), new_mode(0o666), input, |bytes| self.progress.moved(bytes));
+        let old = tree.look_in(dir, name).ok();
+        let staged = tree.stage((dir, &part), new_mode(0o666), old.as_ref(), input, |bytes| self.progress.moved(bytes));
         // Ctrl-C ends the program before the pipe too, which looks like the end of its output.
         let outcome = if interrupt::was_signalled() {
             complain!("{to} is unchanged");

@@ -1,8 +1,8 @@
 //! Computation next to the data: requirements D4 to D6, and jobs whose nodes are lost.
 
 use baton_tests::harness::{
-    Cluster, Place, catch, copy_program, eventually, eventually_ok, folder, is_root, need_fuse, number_from_env,
-    secret_of, sh, sized, without_late_replicas,
+    Cluster, Place, catch, copy_program, eventually, eventually_ok, folder, is_root, number_from_env, secret_of, sh,
+    sized, without_late_replicas,
 };
 use serde_json::Value;
 use std::sync::OnceLock;
@@ -278,35 +278,6 @@ fn sorting_a_file_that_is_larger_takes_little_memory() {
     place.sh_within(patience, "baton cat $T/sorted | LC_ALL=C sort -c");
     let counted = place.sh("baton compute count $T/sorted");
     assert_eq!(counted, format!("{lines} {lines} {}\n", lines * (digits + 1)));
-}
-
-/// Runs a line that replaces the text of `$T/real`, and checks that the file keeps its owner and permissions.
-fn keeps_access(name: &str, line: &str) -> (Cluster, Place) {
-    need_fuse();
-    let cluster = Cluster::start();
-    let (place, mount) = (place(&cluster, name), cluster.mount());
-    let (there, give) = (mount.dir().join(name), if is_root() { "chown 1234:567 real" } else { "" });
-    sh(&there, &format!("echo old > real; chmod 640 real; ln -s real link; {give}"));
-    let access = || sh(&there, "stat -c '%A %u %g' real link");
-    let before = access();
-    place.sh(line);
-    assert_eq!((sh(&there, "cat real").as_str(), access()), ("1\n2\n", before));
-    drop(mount);
-    (cluster, place)
-}
-
-#[test]
-fn the_shells_write_changes_only_the_content() {
-    let (_cluster, place) = keeps_access("write", r#"printf "write $T/link\n1\n2\nend\n" | baton sh"#);
-    assert_eq!(place.sh(r#"printf "write $T/real\nend\n" | baton sh; baton cat $T/real"#), "");
-    place.fails(r#"printf "write $T/new/\nend\n" | baton sh"#, 1, "it is a folder");
-    place.fails("baton create $T/new/", 1, "it is a folder");
-}
-
-#[test]
-fn a_result_keeps_the_owner_of_its_file_and_replaces_no_link() {
-    let (_cluster, place) = keeps_access("owner", "baton compute sort 2 1 -o $T/real");
-    place.fails("baton compute sort 2 1 -o $T/link", 1, "is a symbolic link");
 }
 
 #[test]

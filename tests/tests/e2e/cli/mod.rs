@@ -5,6 +5,7 @@ mod compute;
 mod metrics;
 mod mounting;
 mod overview;
+mod replacing;
 mod sync;
 mod sync_disks;
 mod terminal;
