@@ -1,6 +1,7 @@
 //! Shows a job to its caller: the progress on a terminal, and the result.
 
 use crate::failure::Failure;
+use crate::interrupt;
 use crate::say::{complain, say};
 use baton_proto::v1::{JobNews, JobRow, JobState};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -94,6 +95,9 @@ impl Shown {
             JobState::Done | JobState::Unspecified | JobState::Waiting | JobState::Running | JobState::Publishing => {}
         }
         if let Some((then, mut result)) = self.then {
+            if interrupt::came() {
+                return Err(Failure::Interrupted);
+            }
             result.rewind().map_err(not_kept)?;
             let status =
                 Command::new("sh").arg("-c").arg(then).stdin(result).status().map_err(Failure::io("run sh"))?;

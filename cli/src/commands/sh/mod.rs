@@ -157,17 +157,18 @@ impl Shell {
 /// Replaces a file's content with a text. The file keeps its owner and its other names.
 fn write(at: &Connected, path: &OsStr, text: &[u8]) -> Result<(), Failure> {
     let path = at.path(path)?;
-    let store = || -> Result<(), Why> {
-        loop {
-            match at.tree.open_file(&path) {
-                Ok(file) if file.replace(text.to_vec().into())? => return Ok(()),
-                Ok(_changed_meanwhile) => {}
-                Err(why) if why.is(Errno::ENOENT) => break,
-                Err(why) => return Err(why),
-            }
+    let store = || match at.tree.open_file(&path) {
+        Err(why) if why.is(Errno::ENOENT) => {
+            let place = at.tree.place_for_file(&path)?;
+            at.tree.store_stream(place, new_mode(0o666), RenameHow::NoReplace, text, |_| {}).map(|()| true)
         }
-        let place = at.tree.place_for_file(&path)?;
-        at.tree.store_stream(place, new_mode(0o666), RenameHow::Replace, text, |_| {})
+        file => Ok(file?.replace(text.to_vec().into())?),
     };
-    store().map_err(cannot("write", &path))
+    // An attempt fails if somebody else changes the file meanwhile.
+    while !store().map_err(cannot::<Why>("write", &path))? {
+        if interrupt::came() {
+            return Err(Failure::Interrupted);
+        }
+    }
+    Ok(())
 }

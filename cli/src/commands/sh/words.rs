@@ -35,7 +35,7 @@ pub(super) enum Own {
     },
     /// Show in which folder of this machine you are
     Lpwd,
-    /// Replace a file's content with the lines that follow, up to a line `end`
+    /// Replace a file's content with the lines that follow, up to a line `end`: at most 4 MiB
     Write { path: OsString },
     /// Leave
     #[command(visible_aliases = ["quit", "bye"])]
