@@ -135,8 +135,9 @@ impl SyncCommand {
         if self.is_share {
             connected.forget_mounts();
         }
-        let path = connected.path(&self.path)?.plain();
+        let path = connected.path(&self.path)?;
         must_be_real(&connected, &path)?;
+        let path = path.plain();
         let dir = self.folder(&connected, &path)?;
         let (tell, heard) = channel();
         // Both sides are watched before they are looked at, so no change in between is missed.

@@ -59,10 +59,11 @@ impl Watch {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let typed = self.path.as_deref();
         let at = self.cluster.connect(&typed.into_iter().collect::<Vec<_>>())?;
-        let path = typed.map_or_else(|| Ok(TreePath::default()), |typed| at.path(typed))?.plain();
+        let path = typed.map_or_else(|| Ok(TreePath::default()), |typed| at.path(typed))?;
         if let Some(missing) = must_be_real(&at, &path)? {
             complain!("{missing} does not exist yet");
         }
+        let path = path.plain();
         if let Some(after) = self.after {
             runtime()?.block_on(must_be_in_the_log(after, &at.addresses))?;
         }
@@ -136,7 +137,10 @@ async fn must_be_in_the_log(after: Position, addresses: &[String]) -> Result<(),
 pub(crate) fn must_be_real(at: &Connected, path: &TreePath) -> Result<Option<TreePath>, Failure> {
     let mut above = TreePath::default();
     for part in path.parts() {
-        let Part::Name(name) = part else { continue };
+        let Part::Name(name) = part else {
+            above = above.split().map(|(folder, _)| folder).unwrap_or_default();
+            continue;
+        };
         above = above.join(name);
         match at.tree.look_at_link(&above) {
             Ok(found) if found.kind == Kind::Symlink => {

@@ -281,12 +281,13 @@ fn sorting_a_file_that_is_larger_takes_little_memory() {
 }
 
 #[test]
-fn a_job_resolves_its_paths_like_any_other_command() {
+fn two_dots_after_a_link_lead_no_job_and_no_sync_to_another_file() {
     let place = shared("paths");
     place.sh("mkdir -p all/new; ln -s all/new now; echo 1 > list; echo 2 > all/list; baton put . $T");
     assert_eq!(place.sh("baton compute sum $T/now/../list"), "2\n");
     place.sh("baton compute sort 3 -o $T/now/../list");
     place.fails("baton compute sort 4 -o $T/list/", 1, "it is a folder");
+    place.fails("baton sync all $T/now/../other --once --state state", 2, "now is a symbolic link");
     assert_eq!(place.sh("baton cat $T/list $T/all/list"), "1\n3\n");
 }
 
