@@ -1,7 +1,7 @@
 //! New names for files and folders that lose theirs: `report (laptop 2026-12-17 12.30.05).pdf`.
 
 use super::plan::{Below, Side, States, Thing, parent};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// The maximum length of a name's stem, in bytes. The rest is for the machine, the date and the ending.
 const STEM_MAX: usize = 180;
@@ -20,10 +20,21 @@ impl Authors {
         self.0.insert(path.to_vec(), by.split(':').next().unwrap_or(by).to_owned());
     }
 
-    pub(super) fn name_beside(&self, states: &States, path: &[u8], side: Side, thing: &Thing) -> Below {
+    /// Returns a name that neither side has and that is not among the `chosen` ones, and adds it to these.
+    pub(super) fn name_beside(
+        &self,
+        states: &States,
+        chosen: &mut HashSet<Below>,
+        path: &[u8],
+        side: Side,
+        thing: &Thing,
+    ) -> Below {
         let machine = if side == Side::There { self.0.get(path).cloned() } else { None };
         let is_free = |name: &Below| !states.here.contains_key(name) && !states.there.contains_key(name);
-        names_beside(path, side, machine, thing.time).find(is_free).unwrap_or_default()
+        names_beside(path, side, machine, thing.time)
+            .filter(is_free)
+            .find(|name| chosen.insert(name.clone()))
+            .unwrap_or_default()
     }
 }
 

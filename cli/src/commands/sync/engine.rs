@@ -332,8 +332,10 @@ impl<S: Sides> Engine<S> {
                 outcome => outcome.map_err(|why| failed.push((path.to_vec(), why))).ok(),
             }
         };
-        let aside = |path: &[u8], side: Side, thing: &Thing| authors.name_beside(states, path, side, thing);
-        let steps = Planner { states, way: self.options.way, is_same: &mut is_same, aside: &aside }.steps();
+        let mut chosen = HashSet::new();
+        let mut aside =
+            |path: &[u8], side: Side, thing: &Thing| authors.name_beside(states, &mut chosen, path, side, thing);
+        let steps = Planner { states, way: self.options.way, is_same: &mut is_same, aside: &mut aside }.steps();
         for (path, why) in failed {
             self.report.trouble(&trouble(&path, &why));
             self.is_unanswered |= is_passing(&why);

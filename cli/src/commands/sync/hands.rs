@@ -130,7 +130,6 @@ pub(super) trait Sides: Sync {
         match step {
             Step::Agree { .. } => Ok(Ok(Done::So)),
             Step::Rename { on, from, to } => Ok(so(self.names(*on).rename(from, to, states.on(*on).get(to))?)),
-            // An earlier step of the same plan may have taken the name.
             Step::Aside { on, from, to } => Ok(so(self.names(*on).rename(from, to, None)?)),
             Step::Remove { on, path } => match states.on(*on).get(path) {
                 Some(old) => Ok(so(self.names(*on).remove(path, old)?)),

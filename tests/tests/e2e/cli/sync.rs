@@ -450,12 +450,12 @@ fn fetched_names_are_on_the_disk_when_they_count_as_in_step() {
 }
 
 #[test]
-fn two_conflicts_with_long_names_that_begin_alike_are_both_kept() {
+fn conflicts_with_long_names_that_begin_alike_are_all_kept() {
     let (kept, stem) = (Kept::new(), "a".repeat(200));
-    sh(&kept.here, &format!("for n in 1 2; do echo mine$n > {stem}$n; done; touch -d 2020-01-01 *"));
-    sh(&kept.there, &format!("for n in 1 2; do echo theirs$n > {stem}$n; done"));
+    sh(&kept.here, &format!("for n in $(seq 25); do echo mine$n > {stem}$n; done; touch -d 2020-01-01 *"));
+    sh(&kept.there, &format!("for n in $(seq 25); do echo theirs$n > {stem}$n; done"));
     kept.once(&[]);
-    assert_eq!(sh(&kept.here, "sort *"), "mine1\nmine2\ntheirs1\ntheirs2\n");
+    assert_eq!(sh(&kept.here, "sort -u * | wc -l"), "50\n");
     assert_eq!(kept.are_same(), Ok(()));
 }
 

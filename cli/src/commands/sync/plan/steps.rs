@@ -8,7 +8,7 @@ pub(in super::super) struct Planner<'s> {
     /// Whether a file that both sides changed has the same bytes on both. If that is unknown, the file is left alone.
     pub(in super::super) is_same: &'s mut dyn FnMut(&[u8]) -> Option<bool>,
     /// Returns the new name for a side's thing that loses its path.
-    pub(in super::super) aside: &'s dyn Fn(&[u8], Side, &Thing) -> Below,
+    pub(in super::super) aside: &'s mut dyn FnMut(&[u8], Side, &Thing) -> Below,
 }
 
 /// The decision about a name.
@@ -137,7 +137,7 @@ impl Planner<'_> {
         }
     }
 
-    fn in_order(&self, fates: BTreeMap<&Below, Fate>) -> Vec<Step> {
+    fn in_order(&mut self, fates: BTreeMap<&Below, Fate>) -> Vec<Step> {
         let is_replaced = |path: &Below, on: Side| {
             let has = |side: Side| self.states.on(side).get(path).is_some_and(Thing::is_folder);
             has(on) && !has(on.other())

@@ -124,7 +124,7 @@ impl Model {
             if steps.is_empty() {
                 let (states, bytes) = (&self.states, &self.bytes);
                 let of = |side: Side, path: &[u8]| bytes.get(&(side, states.on(side)[path].id));
-                let aside = |path: &[u8], side: Side, _: &Thing| {
+                let mut aside = |path: &[u8], side: Side, _: &Thing| {
                     let mut name = [path, if side == Side::Here { b"~h" } else { b"~t" }].concat();
                     while Side::BOTH.iter().any(|side| states.on(*side).contains_key(&name)) {
                         name.push(b'~');
@@ -132,7 +132,7 @@ impl Model {
                     name
                 };
                 let mut is_same = |path: &[u8]| Some(of(Side::Here, path) == of(Side::There, path));
-                steps = Planner { states, way, is_same: &mut is_same, aside: &aside }.steps();
+                steps = Planner { states, way, is_same: &mut is_same, aside: &mut aside }.steps();
             }
             if steps.is_empty() {
                 return;
