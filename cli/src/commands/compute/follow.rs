@@ -204,10 +204,10 @@ async fn next(stream: &mut Streaming<JobNews>) -> Result<Result<JobNews, Status>
     let began = Instant::now();
     while began.elapsed() < SILENT {
         match tokio::time::timeout(LOOK_EVERY, stream.message()).await {
+            _ if interrupt::came() => return Err(Over::ForAll(Failure::Interrupted)),
             Ok(Ok(Some(news))) => return Ok(Ok(news)),
             Ok(Ok(None)) => return Err(Over::Elsewhere("it ended".into())),
             Ok(Err(status)) => return Ok(Err(status)),
-            Err(_) if interrupt::came() => return Err(Over::ForAll(Failure::Interrupted)),
             Err(_) => {}
         }
     }
