@@ -215,6 +215,7 @@ impl Order<'_> {
         }
         if let Some(typed) = self.output {
             let path = at.path(typed)?;
+            // A node of an earlier build does not look at the old file's mode itself.
             job.mode = at.tree.look(&path).map_or_else(|_| new_mode(0o666), |there| there.mode & 0o777).into();
             job.output = path.to_bytes().into();
         }
