@@ -57,6 +57,7 @@ impl Sh {
             };
             shell.input.remember(&text);
             match shell.obey(&text) {
+                Ok(Next::Line) if !is_person && interrupt::came() => return Err(Failure::Interrupted),
                 Ok(Next::Line) => {}
                 Ok(Next::End) => return Ok(()),
                 Err(failure) => {

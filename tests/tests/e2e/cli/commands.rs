@@ -2,8 +2,10 @@
 //! test's name are those of the requirement that it shows.
 
 use baton_tests::harness::{
-    Cluster, Mount, Place, baton, catch, copy_program, is_root, need_fuse, number_from_env, ran_alone, secret_of, sized,
+    Cluster, Mount, Place, baton, catch, copy_program, eventually, is_root, need_fuse, number_from_env, ran_alone,
+    secret_of, sized,
 };
+use rustix::process::Signal;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -428,4 +430,14 @@ fn a_single_sync_fails_unless_it_has_finished() {
     let weak = if is_root() { "setpriv --bounding-set -dac_override,-dac_read_search" } else { "" };
     let line = format!("{weak} '{}' sync --once --state d.state d $T/d", baton().get_program().display());
     place.fails(&line, 1, "ermission denied");
+}
+
+#[test]
+fn a_signal_ends_a_script_of_the_shell() {
+    let (place, mounted) = place("signalled");
+    std::fs::write(place.here.join("script"), "append /signalled/log line\n".repeat(1_000_000)).unwrap();
+    let mut shell = place.begin("baton sh < script");
+    eventually("the script runs", Duration::from_secs(20), || mounted.join("log").exists().then_some(()));
+    shell.signal(Signal::TERM);
+    assert_eq!(shell.wait_for_end(Duration::from_secs(20)).code(), Some(130), "{}", shell.said());
 }
