@@ -2,7 +2,7 @@ use super::many::{self, Give};
 use super::progress::{Progress, Stoppable};
 use super::put::{WORTH_RESUMING, is_content, is_same};
 use super::users::{Writers, wait_for_writers};
-use super::{OnFiles, Usual, each, each_telling, sides, typed};
+use super::{Arrivals, OnFiles, Usual, each, each_telling, sides, typed};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::interrupt;
@@ -75,7 +75,7 @@ impl OnFiles for Get {
         let to = Path::new(to);
         let is_folder = to.is_dir() || to.as_os_str().as_bytes().ends_with(b"/") || from.len() > 1;
         let fetcher = Fetcher { at, progress: Progress::start(self.usual.json) };
-        let mut writers = Vec::new();
+        let (mut writers, mut arrivals) = (Vec::new(), Arrivals::default());
         let find = |give: Give<'_, Vec<Job>>| {
             each(from, |typed| {
                 let path = at.path(typed)?;
@@ -97,6 +97,9 @@ impl OnFiles for Get {
                 };
                 if attr.kind == Kind::Directory {
                     return fetcher.folder(&attr, &path, &local, give);
+                }
+                if let Some((_, name)) = path.split() {
+                    arrivals.admit(name, typed)?;
                 }
                 let local = if attr.kind == Kind::File { through_link(local)? } else { local };
                 fetcher.find(attr, path, local)?.into_iter().for_each(|job| give(vec![job]));

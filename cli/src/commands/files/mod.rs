@@ -26,10 +26,12 @@ use crate::cluster::{Cluster, Connected};
 use crate::failure::Failure;
 use crate::interrupt;
 use crate::say::say;
+use baton_core::types::Name;
 use baton_fs_mount::fuse::status_field;
 use baton_fs_mount::tree::TreePath;
 use clap::{Args, Subcommand};
 use serde_json::json;
+use std::collections::HashSet;
 use std::ffi::{OsStr, OsString};
 
 pub(crate) use append::Append;
@@ -159,4 +161,21 @@ fn each_telling<T>(
         }
     }
     failed.map_or(Ok(()), |code| Err(Failure::Told(code)))
+}
+
+/// The names of the typed files that go into one folder. Typed folders of one name are merged, as by `cp -r`.
+#[derive(Default)]
+struct Arrivals(HashSet<Name>);
+
+impl Arrivals {
+    /// Fails if a file would replace another one of the same command.
+    fn admit(&mut self, name: &Name, typed: &OsStr) -> Result<(), Failure> {
+        if self.0.insert(name.clone()) {
+            return Ok(());
+        }
+        Err(Failure::Failed(format!(
+            "{} is left out: it would replace another {name} of this command",
+            typed.display()
+        )))
+    }
 }

@@ -1,6 +1,6 @@
 use super::many::{self, Give};
 use super::progress::{Progress, Stoppable};
-use super::{OnFiles, Usual, new_mode, sides};
+use super::{Arrivals, OnFiles, Usual, new_mode, sides};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::interrupt;
@@ -87,9 +87,13 @@ impl OnFiles for Put {
         if into && !is_folder {
             at.tree.make_dirs(&to, new_mode(0o777)).map_err(cannot("make the folder", &to))?;
         }
+        let mut arrivals = Arrivals::default();
         let find = |give: Give<'_, Job>| {
             super::each(from.iter().copied(), |local| {
                 let about = fs::metadata(local).map_err(reading(local))?;
+                if !about.is_dir() {
+                    arrivals.admit(&name_of(local)?, local.as_os_str())?;
+                }
                 let to = if into && !is_content(local.as_os_str()) { to.join(&name_of(local)?) } else { to.clone() };
                 sender.begin(local, about, &to, give)
             })

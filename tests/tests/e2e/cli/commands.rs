@@ -441,3 +441,12 @@ fn a_signal_ends_a_script_of_the_shell() {
     shell.signal(Signal::TERM);
     assert_eq!(shell.wait_for_end(Duration::from_secs(20)).code(), Some(130), "{}", shell.said());
 }
+
+#[test]
+fn one_source_of_put_or_get_does_not_replace_another() {
+    let (place, mounted) = place("namesakes");
+    place.sh("mkdir a b; echo first > a/f; echo second > b/f; baton put a b $T");
+    place.fails("baton put a/f b/f $T", 1, "b/f is left out");
+    place.fails("baton get $T/a/f $T/b/f .", 1, "b/f is left out");
+    assert_eq!([text(mounted.join("f")), text(place.here.join("f"))], ["first\n"; 2]);
+}
