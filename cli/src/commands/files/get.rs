@@ -58,6 +58,7 @@ struct Job {
 struct Fetcher<'c> {
     at: &'c Connected,
     progress: Progress,
+    wait: bool,
 }
 
 impl OnFiles for Get {
@@ -74,16 +75,13 @@ impl OnFiles for Get {
         let (from, to) = sides(&self.paths);
         let to = Path::new(to);
         let is_folder = to.is_dir() || to.as_os_str().as_bytes().ends_with(b"/") || from.len() > 1;
-        let fetcher = Fetcher { at, progress: Progress::start(self.usual.json) };
+        let fetcher = Fetcher { at, progress: Progress::start(self.usual.json), wait: self.wait };
         let (mut writers, mut arrivals) = (Vec::new(), Arrivals::default());
         let find = |give: Give<'_, Vec<Job>>| {
             each(from, |typed| {
                 let path = at.path(typed)?;
-                let mut attr = at.tree.look(&path).map_err(cannot("fetch", &path))?;
-                if attr.kind == Kind::File && self.wait {
-                    wait_for_writers(at, &path, attr.ino)?;
-                    attr = at.tree.look(&path).map_err(cannot("fetch", &path))?;
-                }
+                let look = || at.tree.look(&path).map_err(cannot("fetch", &path));
+                let attr = fetcher.when_free(look()?, &path, look)?;
                 if attr.kind == Kind::File {
                     writers.push((Writers::look(at, attr.ino), path.clone()));
                 }
@@ -130,6 +128,20 @@ fn writing(local: &Path) -> impl FnOnce(Error) -> Failure {
 }
 
 impl Fetcher<'_> {
+    /// Waits for a file's writers if the user wants that, and then looks again.
+    fn when_free(
+        &self,
+        attr: Attr,
+        path: &TreePath,
+        look: impl Fn() -> Result<Attr, Failure>,
+    ) -> Result<Attr, Failure> {
+        if !self.wait || attr.kind != Kind::File {
+            return Ok(attr);
+        }
+        wait_for_writers(self.at, path, attr.ino)?;
+        look()
+    }
+
     /// Returns the work for a file or link, or `None` if the same one is there already. Nothing is put in the place of a
     /// device, a pipe or a socket.
     fn find(&self, attr: Attr, path: TreePath, local: PathBuf) -> Result<Option<Job>, Failure> {
@@ -158,8 +170,10 @@ impl Fetcher<'_> {
             }
         }
         let (mut together, mut bytes) = (Vec::new(), 0);
-        let found = each(at_list(self.at, attr, path)?, |(name, attr)| {
+        let found = each(at_list(self.at, attr, path)?, |(name, listed)| {
             let (path, local) = (path.join(&name), local.join(local_name(&name)));
+            let look = || self.at.tree.look_in(attr.ino, &name).map_err(cannot("fetch", &path));
+            let attr = self.when_free(listed, &path, look)?;
             if attr.kind == Kind::Directory {
                 // An earlier run may have fetched this link, and another user may have chosen its target.
                 if local.is_symlink() {

@@ -295,12 +295,16 @@ fn e3_fetch_lists_or_brings_a_file_and_says_what_is_wrong_with_it() {
     let writer = std::fs::OpenOptions::new().append(true).open(mounted.join("song.mp3")).unwrap();
     let outcome = place.try_sh("baton get $T/song.mp3 target");
     assert!(outcome.is_ok() && outcome.err.contains("has it open for writing"), "{outcome:?}");
-    let mut waits = place.begin("baton get --wait $T/song.mp3 target");
-    waits.wait_for_line("baton: /e3/song.mp3: ", Duration::from_secs(20));
+    let mut waiting = ["$T/song.mp3 target", "$T/. all"].map(|paths| place.begin(&format!("baton get --wait {paths}")));
+    for waits in &mut waiting {
+        waits.wait_for_line("baton: /e3/song.mp3: ", Duration::from_secs(20));
+    }
     std::io::Write::write_all(&mut &writer, b" la").unwrap();
     drop(writer);
-    assert!(waits.wait_for_end(Duration::from_secs(20)).success(), "{}", waits.said());
-    assert_eq!(text(place.here.join("target/song.mp3")), "la la");
+    for waits in &mut waiting {
+        assert!(waits.wait_for_end(Duration::from_secs(20)).success(), "{}", waits.said());
+    }
+    assert_eq!(["target/song.mp3", "all/song.mp3"].map(|file| text(place.here.join(file))), ["la la"; 2]);
 }
 
 #[test]
