@@ -3,7 +3,7 @@
 use super::line;
 use crate::commands::files::listed::kind;
 use crate::failure::Failure;
-use crate::say::complain;
+use crate::say::{complain, on_one_line};
 use baton_core::meta::changes::{Change, What};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -38,7 +38,7 @@ impl Hook {
         let mut command = Command::new("sh");
         command.arg("-c").arg(&self.0).stdin(Stdio::null());
         command.env("BATON_CHANGE", line::word(change.event.what)).env("BATON_KIND", kind(change.event.kind));
-        command.env("BATON_BY", &*change.by).env("BATON_AT", change.at.to_string());
+        command.env("BATON_BY", on_one_line(&change.by)).env("BATON_AT", change.at.to_string());
         for (name, path) in [("BATON_PATH", &change.event.path), ("BATON_TO", &change.event.to)] {
             match path {
                 Some(path) => command.env(name, OsStr::from_bytes(path)),

@@ -26,7 +26,7 @@ pub(super) fn for_people(change: &Change) -> String {
         (What::Exchanged, to) => format!(" <-> {to}"),
         _ => String::new(),
     };
-    format!("{:<10} {:<10} {path}{to}  ({})", change.at.to_string(), word(event.what), change.by)
+    format!("{:<10} {:<10} {path}{to}  ({})", change.at.to_string(), word(event.what), say::on_one_line(&change.by))
 }
 
 fn on_one_line(path: &Path) -> String {
@@ -69,6 +69,7 @@ mod tests {
         assert_eq!(for_people(&change), r"4711.1     renamed    /a\nb -> /c d  (host:/mnt)");
         let line = as_json(&change);
         assert_eq!((&line["path"], &line["to"], &line["at"]), (&json!("/a\nb"), &json!("/c d"), &json!("4711.1")));
+        assert!(for_people(&Change { by: "a\nb".into(), ..change.clone() }).ends_with(r"(a\nb)"));
         let unknown =
             Change { event: Event { what: What::Written, path: None, to: None, ..change.event.clone() }, ..change };
         assert_eq!(for_people(&unknown), "4711.1     written    inode 7  (host:/mnt)");
