@@ -303,11 +303,13 @@ fn the_command_after_a_job_gets_the_whole_result_though_its_caller_dies() {
 
 #[test]
 fn callers_that_do_not_read_their_results_hold_up_nobody() {
-    let mut cluster = Cluster::plan(&[folder("node")]);
-    cluster.start_all();
+    // Over TCP, a node drops such callers after a few seconds.
+    let socket = folder("run").join("node.sock").display().to_string();
+    let cluster = Cluster::start_told(&[folder("node")], &["--socket", &socket]);
     let place = place(&cluster, "unread");
-    place.sh(PUT_LONG);
-    let said = place.sh("job=$(baton compute sort $T/long --background)
+    place.sh(&format!("{PUT_LONG}; ln -s {socket} node.sock"));
+    let said = place.sh("BATON_CLUSTER=$(readlink node.sock)
+         job=$(baton compute sort $T/long --background)
          beside_readers() {
              if [ $1 = 0 ]; then baton compute add 1 2; return; fi
              baton job wait $job | { head -c 1; beside_readers $(($1 - 1)); }
