@@ -54,6 +54,8 @@ impl Consensus {
             && !self.disk_hangs(now)
             // Until a snapshot is on the disk, Raft would look for entries that are gone.
             && !self.persisting.installs_a_snapshot()
+            // The only voter wins at once, and Raft stops the process if a new leader's log is not on its disk.
+            && (self.voters.len() > 1 || self.persisted_up_to() == self.last_index())
     }
 
     fn may_vote(&self, now: u64) -> bool {

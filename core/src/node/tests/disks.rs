@@ -380,3 +380,19 @@ fn a_follower_catches_up_though_the_log_is_compacted_while_it_fetches_the_state(
     assert_eq!(cluster.machine(behind).status().applied, applied, "a second fetch would never end here");
     assert!(oldest(&cluster).is_none_or(|oldest| oldest + 10 > applied), "the leader keeps no more");
 }
+
+#[test]
+fn the_only_voter_is_elected_once_its_log_is_synced() {
+    let mut cluster = Cluster::new(1);
+    cluster.pass(2_000_000);
+    let node = cluster.leader();
+    let session = cluster.greet(node);
+    cluster.held_disks.insert(node);
+    cluster.mount_says(node, ToNode::Commands(vec![Cluster::mkdir(session, 1)]));
+    cluster.peers.get_mut(&node).unwrap().inbox.push(Input::StepDown);
+    cluster.pass(2_000_000);
+    cluster.held_disks.clear();
+    cluster.finish_disk(node);
+    cluster.pass(3_000_000);
+    assert_eq!(cluster.machine(cluster.leader()).status().inodes, 2);
+}
