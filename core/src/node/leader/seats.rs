@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The tree changes only after the set of reachable nodes has stayed the same for this long.
 const STEADY_US: u64 = 300_000;
+/// A node that comes and goes all the time delays the next tree by this long at most.
+const UNSTEADY_US: u64 = 2_000_000;
 /// If two neighbours in the tree do not hear each other, the leader keeps them apart for this long.
 const PARTED_US: u64 = 60_000_000;
 
@@ -23,6 +25,8 @@ pub(super) struct Seats {
     /// same. While the tree differs from this set, no lease is renewed.
     there: BTreeMap<NodeId, u64>,
     there_since: u64,
+    /// The time at which that set was last steady, or got a tree.
+    steady_at: u64,
     /// Nodes that are fetching the state, until they follow the log again.
     fetching: BTreeSet<NodeId>,
     /// Pairs of nodes that do not hear each other, and until when the leader keeps them apart.
@@ -33,7 +37,10 @@ impl Seats {
     /// Gives every node that is there a seat, in a new tree in which nobody but the root holds anything.
     pub(super) fn lay(&mut self, number: u64, here: &Here) -> Tree {
         self.leases.clear();
+        self.steady_at = here.mono();
         let me = here.me();
+        // No seat keeps a node apart from the root, so such a pair would call for one tree after the other.
+        self.parted.retain(|(one, other), _| *one != me && *other != me);
         let id = TreeId { term: here.consensus.term(), number };
         let there = self.there.keys().copied().chain([me]).collect();
         let seat = |(node, parent)| {
@@ -59,6 +66,9 @@ impl Seats {
         // that it admitted for all that time.
         let others = here.consensus.members().nodes.keys().filter(|node| !self.fetching.contains(node));
         let there = others.filter_map(|node| Some((*node, here.consensus.incarnation_of(*node, now)?))).collect();
+        if self.are_steady(now) {
+            self.steady_at = now;
+        }
         if there != self.there {
             self.there = there;
             self.there_since = now;
@@ -68,8 +78,12 @@ impl Seats {
     /// Whether a new tree should begin: a node has disappeared or appeared, and all leases in this tree are over.
     pub(super) fn are_due(&self, tree: &Tree, here: &Here) -> bool {
         let are_over = self.leases.values().all(|until| *until <= here.mono());
-        let are_steady = here.mono() >= self.there_since + STEADY_US;
-        here.is_settled() && self.are_to_change(tree) && are_steady && are_over
+        let has_waited = self.are_steady(here.mono()) || here.mono() >= self.steady_at + UNSTEADY_US;
+        here.is_settled() && self.are_to_change(tree) && has_waited && are_over
+    }
+
+    fn are_steady(&self, now: u64) -> bool {
+        now >= self.there_since + STEADY_US
     }
 
     fn are_to_change(&self, tree: &Tree) -> bool {

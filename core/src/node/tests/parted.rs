@@ -190,3 +190,35 @@ fn a_node_that_fetches_a_snapshot_holds_nobody_up() {
     assert!(cluster.machine(node).here.consensus.is_fetching(), "this is about a node that fetches one");
     assert!(done, "a minute, and it goes on for as long as the snapshot takes");
 }
+
+/// A follower reports that after a pause of its machine, if a message was under way.
+#[test]
+fn a_node_that_did_not_hear_the_leader_costs_only_one_tree() {
+    let mut cluster = in_a_tree(3);
+    let (leader, from) = (cluster.leader(), cluster.follower());
+    let tree = |cluster: &Cluster| cluster.machine(leader).parts.gate.tree().id;
+    let before = tree(&cluster);
+    let message = ToPeer::Parted { tree: before, neighbour: leader };
+    cluster.peers.get_mut(&leader).unwrap().inbox.push(Input::Peer { from, message });
+    cluster.pass(5_000_000);
+    assert_eq!(tree(&cluster).number, before.number + 1);
+}
+
+#[test]
+fn a_dead_node_loses_its_seat_while_another_one_comes_and_goes() {
+    let mut cluster = in_a_tree(5);
+    let (leader, slow) = (cluster.leader(), cluster.follower());
+    cluster.cut.insert(slow);
+    cluster.pass(3_000_000);
+    let dead = cluster.follower();
+    cluster.cut.insert(dead);
+    let term = cluster.machine(leader).here.consensus.term();
+    for _ in 0..50 {
+        // This answer is recent enough at one tick, and too old at the next.
+        let (sent, speaks) = (cluster.now - 925_000, FIRST_BUILD.newest);
+        let message = ToPeer::Promise { term, sent, incarnation: 1, hangs: false, speaks, catches_up: false };
+        cluster.peers.get_mut(&leader).unwrap().inbox.push(Input::Peer { from: slow, message });
+        cluster.pass(2 * TICK_US);
+    }
+    assert!(!cluster.machine(leader).parts.gate.tree().seats.contains_key(&dead));
+}
