@@ -29,6 +29,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// A node may lack this many entries and still count as one that has everything, because some are always on their way.
 const CLOSE_BEHIND: u64 = 100;
+/// Far more entries can be on their way to a distant node. So a node is compared with a commit index of up to this age.
+const GOAL_US: u64 = 1_000_000;
 
 /// The leader's work on the list.
 #[derive(Default)]
@@ -41,6 +43,9 @@ pub(super) struct Changing {
     rests_until: u64,
     /// Nodes that are silent, and since when.
     silent_since: BTreeMap<NodeId, u64>,
+    /// The commit index that a node has to come close to, and until when.
+    goal: u64,
+    goal_until: u64,
 }
 
 impl Changing {
@@ -90,8 +95,11 @@ impl Changing {
     }
 
     /// Returns the next step that the leader takes by itself. `drained`: the nodes that leave and may be removed.
-    pub(super) fn next_step(&self, drained: &BTreeSet<NodeId>, here: &Here) -> Option<MemberChange> {
-        let ready = ready(here);
+    pub(super) fn next_step(&mut self, drained: &BTreeSet<NodeId>, here: &Here) -> Option<MemberChange> {
+        if here.mono() >= self.goal_until {
+            (self.goal, self.goal_until) = (here.consensus.committed(), here.mono() + GOAL_US);
+        }
+        let ready = ready(self.goal, here);
         let next = self.who_came_or_went(&ready, here).or_else(|| next_service(here));
         let next = next.or_else(|| here.consensus.members().next_step(here.me(), &ready, drained));
         let may = |change: &MemberChange| {
@@ -120,9 +128,8 @@ fn next_service(here: &Here) -> Option<MemberChange> {
     can_say_so.then(|| here.consensus.members().next_service(|node| here.served_by(node))).flatten()
 }
 
-/// Returns the nodes that could vote at this moment and have everything that is committed, and this node.
-fn ready(here: &Here) -> BTreeSet<NodeId> {
-    let committed = here.consensus.committed();
+/// Returns the nodes that could vote at this moment and are close to this commit index, and this node.
+fn ready(committed: u64, here: &Here) -> BTreeSet<NodeId> {
     let has_all = |progress: &raft::Progress| {
         progress.state != ProgressState::Snapshot && progress.matched + CLOSE_BEHIND >= committed
     };

@@ -486,3 +486,25 @@ fn an_impossible_change_is_refused() {
     cluster.drained(&[follower]);
     assert_eq!(cluster.voters().len(), 3, "it stays after all");
 }
+
+#[test]
+fn a_distant_node_is_back_although_many_entries_are_always_on_their_way() {
+    let mut cluster = Cluster::formed();
+    let (leader, distant) = (cluster.leader(), cluster.follower());
+    cluster.cut.insert(distant);
+    cluster.pass(AWAY_AFTER_US + 5_000_000);
+    let session = cluster.greet(leader);
+    assert!(cluster.is_away(distant));
+    cluster.cut.clear();
+    cluster.held_disks.insert(distant);
+    let (mut numbers, until) = (1.., cluster.now + 3_000_000);
+    while cluster.is_away(distant) {
+        assert!(cluster.now < until, "the node stays away");
+        for number in numbers.by_ref().take(150) {
+            let command = Command { acked: number - 1, ..Cluster::mkdir(session, number) };
+            cluster.mount_says(leader, ToNode::Commands(vec![command]));
+        }
+        cluster.pass(TICK_US);
+        cluster.finish_disk(distant);
+    }
+}
