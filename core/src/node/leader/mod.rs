@@ -185,7 +185,6 @@ impl Leader {
             Ok(orphans) => orphans.into_iter().for_each(|ino| self.orphans.is_there(ino, here.mono())),
             Err(_) => out.stop("the list of orphans cannot be read"),
         }
-        self.reaping.tick(here).into_iter().for_each(|op| self.queue.push(Item::Own(op)));
         self.tick_version(here);
         self.tick_members(here);
         self.expire_guests(here);
@@ -194,6 +193,8 @@ impl Leader {
         if here.is_settled() && !self.queue.own_waits() {
             self.regions.tick(here).into_iter().for_each(|rule| self.queue.push(Item::Own(rule.into())));
         }
+        // The duties above give way to a queue that is not empty, and steady removals add to it in every tick.
+        self.reaping.tick(here).into_iter().for_each(|op| self.queue.push(Item::Own(op)));
         self.retry_snapshots(here);
     }
 
