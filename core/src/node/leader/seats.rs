@@ -16,6 +16,8 @@ const STEADY_US: u64 = 300_000;
 const UNSTEADY_US: u64 = 2_000_000;
 /// If two neighbours in the tree do not hear each other, the leader keeps them apart for this long.
 const PARTED_US: u64 = 60_000_000;
+/// A node that applies an entry this much later than the leader loses its seat. The leader checks that as often.
+const LAG_US: u64 = 5_000_000;
 
 #[derive(Default)]
 pub(super) struct Seats {
@@ -29,6 +31,10 @@ pub(super) struct Seats {
     steady_at: u64,
     /// Nodes that are fetching the state, until they follow the log again.
     fetching: BTreeSet<NodeId>,
+    /// An entry that the leader has applied, the time by which the others have to, and the nodes that were too late.
+    goal: u64,
+    goal_until: u64,
+    lagging: BTreeSet<NodeId>,
     /// Pairs of nodes that do not hear each other, and until when the leader keeps them apart.
     parted: BTreeMap<(NodeId, NodeId), u64>,
 }
@@ -62,9 +68,10 @@ impl Seats {
                 ProgressState::Probe | ProgressState::Replicate => self.fetching.remove(&NodeId(*node)),
             };
         }
-        // A node that fetches the whole state applies nothing meanwhile, so it would keep the tokens of the commands
-        // that it admitted for all that time.
-        let others = here.consensus.members().nodes.keys().filter(|node| !self.fetching.contains(node));
+        self.look_for_lag(here);
+        // A node keeps the tokens of the commands that it admitted until it has applied them, and others wait for these.
+        let keeps_up = |node: &&NodeId| !self.fetching.contains(node) && !self.lagging.contains(node);
+        let others = here.consensus.members().nodes.keys().filter(keeps_up);
         let there = others.filter_map(|node| Some((*node, here.consensus.incarnation_of(*node, now)?))).collect();
         if self.are_steady(now) {
             self.steady_at = now;
@@ -72,6 +79,19 @@ impl Seats {
         if there != self.there {
             self.there = there;
             self.there_since = now;
+        }
+    }
+
+    fn look_for_lag(&mut self, here: &Here) {
+        let goal = self.goal;
+        let lags = |node: &NodeId| here.reports.applied_by(*node).is_some_and(|applied| applied < goal);
+        // A node comes back only with half of that lag, because each new tree costs all followers their copies.
+        if here.mono() + LAG_US / 2 <= self.goal_until {
+            self.lagging.retain(lags);
+        }
+        if here.mono() >= self.goal_until {
+            self.lagging.extend(self.there.keys().copied().filter(lags));
+            (self.goal, self.goal_until) = (here.applied(), here.mono() + LAG_US);
         }
     }
 

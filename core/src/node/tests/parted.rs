@@ -222,3 +222,25 @@ fn a_dead_node_loses_its_seat_while_another_one_comes_and_goes() {
     }
     assert!(!cluster.machine(leader).parts.gate.tree().seats.contains_key(&dead));
 }
+
+#[test]
+fn a_node_that_lags_far_behind_loses_its_tokens_until_it_has_caught_up() {
+    let mut cluster = in_a_tree(3);
+    let (leader, node) = (cluster.leader(), cluster.follower());
+    let (session, other) = (cluster.attach_at(node, A), cluster.attach_at(leader, B));
+    cluster.makes(node, A, session, 1);
+    cluster.look_at(node, A);
+    assert_eq!(cluster.makes(node, A, session, 2), (true, true));
+    cluster.no_appends.insert(node);
+    assert!(cluster.makes(node, A, session, 3).0, "the node admits it");
+    cluster.says_at(leader, B, ToNode::Commands(vec![Cluster::mkdir_named(other, 1, "other")]));
+    for _ in 0..12 {
+        cluster.pass(1_000_000);
+        cluster.says_at(node, A, ToNode::Alive);
+        cluster.says_at(leader, B, ToNode::Alive);
+    }
+    assert_eq!(cluster.machine(leader).status().inodes, 5);
+    cluster.no_appends.clear();
+    cluster.pass(6_000_000);
+    assert!(cluster.machine(leader).parts.gate.tree().seats.contains_key(&node));
+}
