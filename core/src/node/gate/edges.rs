@@ -6,7 +6,7 @@ use crate::protocol::Parcel;
 use crate::token::Message;
 use std::collections::VecDeque;
 
-/// A parcel that was not confirmed for this long is sent again.
+/// If no parcel was confirmed for this long, the remaining ones are sent again.
 const AGAIN_US: u64 = 300_000;
 /// If a neighbour confirms nothing for this long, messages get lost in at least one direction.
 const PARTED_US: u64 = 2_000_000;
@@ -16,8 +16,8 @@ pub(super) struct Edge {
     /// The number of the last parcel that was sent, and all parcels that the other side has not confirmed.
     sent: u64,
     unconfirmed: VecDeque<(u64, Vec<Message>)>,
-    /// The time when something was last sent or resent, and the time since which nothing was confirmed.
-    sent_at: u64,
+    /// The time from which [`AGAIN_US`] counts, and the time since which nothing was confirmed.
+    waits_since: u64,
     silent_since: u64,
     /// The number of the last parcel that was accepted, and whether the other side still has to get a confirmation.
     heard: u64,
@@ -28,7 +28,7 @@ impl Edge {
     pub(super) fn say(&mut self, messages: Vec<Message>, now: u64) -> Parcel {
         self.sent += 1;
         if self.unconfirmed.is_empty() {
-            (self.sent_at, self.silent_since) = (now, now);
+            (self.waits_since, self.silent_since) = (now, now);
         }
         self.unconfirmed.push_back((self.sent, messages.clone()));
         self.owes_word = false;
@@ -39,7 +39,7 @@ impl Edge {
     pub(super) fn hear(&mut self, parcel: Parcel, now: u64) -> Option<Vec<Message>> {
         while self.unconfirmed.front().is_some_and(|(number, _)| *number <= parcel.heard) {
             self.unconfirmed.pop_front();
-            self.silent_since = now;
+            (self.waits_since, self.silent_since) = (now, now);
         }
         if parcel.number == 0 {
             return None;
@@ -64,10 +64,10 @@ impl Edge {
 
     /// Returns the parcels that must be sent again. `lost`: something is known to be lost, so they are sent at once.
     pub(super) fn again(&mut self, lost: bool, now: u64) -> Vec<Parcel> {
-        if self.unconfirmed.is_empty() || !(lost || now >= self.sent_at + AGAIN_US) {
+        if self.unconfirmed.is_empty() || !(lost || now >= self.waits_since + AGAIN_US) {
             return Vec::new();
         }
-        self.sent_at = now;
+        self.waits_since = now;
         let heard = self.heard;
         let parcel =
             |(number, messages): &(u64, Vec<Message>)| Parcel { number: *number, heard, messages: messages.clone() };
@@ -136,6 +136,18 @@ mod tests {
                 self.way.extend(again.into_iter().map(|parcel| (1 - end, parcel)));
             }
         }
+    }
+
+    #[test]
+    fn nothing_is_sent_again_while_confirmations_come() {
+        let mut edge = Edge::default();
+        (0..9).for_each(|_| drop(edge.say(Vec::new(), 0)));
+        for heard in 1..=8 {
+            let now = heard * AGAIN_US / 2;
+            edge.hear(Parcel { number: 0, heard, messages: Vec::new() }, now);
+            assert_eq!(edge.again(false, now).len(), 0);
+        }
+        assert_eq!(edge.again(false, 5 * AGAIN_US).len(), 1);
     }
 
     proptest! {
