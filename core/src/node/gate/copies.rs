@@ -213,15 +213,18 @@ impl Copies {
         }
     }
 
-    /// Removes up to `most` of the copies that mounts in `gone` had.
-    fn forget_some(&mut self, most: usize) {
-        for _ in 0..most {
-            let Some(mut first) = self.gone.first_entry() else { return };
-            let (conn, object) = (*first.key(), first.get_mut().next());
-            match object {
-                Some(object) => self.remove(conn, &object),
-                None => drop(first.remove()),
+    /// Removes up to `most` of the copies that mounts in `gone` had. The mount with the fewest comes first, because
+    /// a mount gets no new copies until all its old ones are removed.
+    fn forget_some(&mut self, mut most: usize) {
+        while most > 0
+            && let Some((&conn, left)) = self.gone.iter_mut().min_by_key(|(_, left)| left.len())
+        {
+            let objects = Vec::from_iter(left.take(most));
+            if left.len() == 0 {
+                self.gone.remove(&conn);
             }
+            objects.iter().for_each(|object| self.remove(conn, object));
+            most -= objects.len();
         }
     }
 

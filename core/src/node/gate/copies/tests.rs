@@ -245,3 +245,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_mount_with_few_old_copies_does_not_wait_for_one_with_many() {
+    let mut copies = Copies::default();
+    let begin = |copies: &mut Copies, conn| {
+        copies.empty(conn);
+        copies.renew(conn, LASTS);
+    };
+    for (conn, count) in [(Conn(1), 100), (Conn(2), 1)] {
+        begin(&mut copies, conn);
+        assert!((0..count).all(|ino| copies.give(conn, &Object::Whole(Ino(ino)), CopyUse::Saves, 1)));
+        begin(&mut copies, conn);
+    }
+    copies.expire(1, 10);
+    assert!(copies.give(Conn(2), &Object::Whole(Ino::ROOT), CopyUse::Protects, 1));
+}
