@@ -7,7 +7,7 @@
 //!   the room left on its disk.
 //! * A slice moves from the fullest node that keeps it to the emptiest one that does not, if their fullness differs by
 //!   more than a tenth and the move does not reverse their order. So every move makes the disks more alike, and the
-//!   moves come to an end.
+//!   moves come to an end. If that replica cannot move, the one on the next fullest node is tried.
 //! * A slice moves only if it has as many replicas as it should have, because missing replicas come first.
 //! * If a rule wants a slice on other nodes, the slice moves there as long as they have room, however full the disks
 //!   are, and does not move away again. So the same steps also enforce the rules, and the moves still come to an end.
@@ -21,7 +21,7 @@ use super::placement::{counted, is_bound, misplaced};
 use super::room::for_data;
 use crate::meta::SliceInfo;
 use crate::types::{Members, NodeId, Rule, Space};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A slice moves only if the fullness of two nodes differs by more than this, in thousandths.
 const GAP: u64 = 100;
@@ -110,13 +110,15 @@ impl Shares {
 
     fn evens_out(&self, replicas: &[NodeId], len: u32, may: impl Fn(NodeId, NodeId) -> bool) -> Option<Takeover> {
         let kept = |node: &NodeId| replicas.contains(node);
-        let (_, from) = self.nodes.iter().filter(|(node, _)| kept(node)).map(by_fullness).max()?;
-        let to = self.nodes.iter().filter(|(node, _)| !kept(node) && may(from, **node));
-        let (_, to) = to.map(by_fullness).min()?;
-        let (fuller, emptier, len) = (self.nodes[&from], self.nodes[&to], u64::from(len));
-        let apart = fuller.fullness() > emptier.fullness() + GAP;
-        let turned_round = fuller.without(len).fullness() < emptier.with(len).fullness();
-        (apart && emptier.room >= len && !turned_round).then_some(Takeover { from, to })
+        let sources = BTreeSet::from_iter(self.nodes.iter().filter(|(node, _)| kept(node)).map(by_fullness));
+        sources.into_iter().rev().find_map(|(_, from)| {
+            let to = self.nodes.iter().filter(|(node, _)| !kept(node) && may(from, **node));
+            let (_, to) = to.map(by_fullness).min()?;
+            let (fuller, emptier, len) = (self.nodes[&from], self.nodes[&to], u64::from(len));
+            let apart = fuller.fullness() > emptier.fullness() + GAP;
+            let turned_round = fuller.without(len).fullness() < emptier.with(len).fullness();
+            (apart && emptier.room >= len && !turned_round).then_some(Takeover { from, to })
+        })
     }
 
     pub fn moves(&mut self, takeover: Takeover, len: u32) {
@@ -236,6 +238,14 @@ mod tests {
         evened(&members(5), &mut free, &mut slices, Some(&on(&[4, 5])));
         assert_eq!([4, 5].map(|node| there(&slices, node)), [100, 60], "as many as there is room for");
         assert!(slices.iter().all(|info| info.nodes.len() == 3));
+    }
+
+    #[test]
+    fn the_other_replicas_move_if_a_rule_keeps_one_on_the_fullest_disk() {
+        let rule = Rule { nodes: vec![NodeId(1)], region: None, replicas: None };
+        let mut slices = vec![kept_by(&[1, 2, 3], 1 << 20); 100];
+        let moved = evened(&members(5), &mut [5 << 20, 10 << 20, 10 << 20, GIB, GIB], &mut slices, Some(&rule));
+        assert!(moved > 100 && slices.iter().all(|info| info.nodes.contains(&NodeId(1))), "{moved} moves");
     }
 
     proptest! {
