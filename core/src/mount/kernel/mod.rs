@@ -86,6 +86,7 @@ pub(super) struct Kernel {
     /// The objects that a command under way changes although its call has timed out, each with the last such call.
     in_doubt: BTreeMap<Object, CallId>,
     swept: u64,
+    swept_pages: u64,
 }
 
 impl Kernel {
@@ -340,7 +341,11 @@ impl Kernel {
         self.disputes.sweep(mount.now);
         self.unrecorded.sweep(mount.now);
         self.pages.tick_mapped(mount.now);
-        self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
+        // This looks at every file with pages, and frees no room.
+        if mount.now >= self.swept_pages + SWEEP_US {
+            self.swept_pages = mount.now;
+            self.pages.forget_unprotected(mount.copies, mount.programs, mount.out);
+        }
         let mut files = mount.programs.handles.showing_pages();
         files.retain(|ino| self.pages.has(*ino));
         files.extend(mount.programs.calls.files_being_read());
