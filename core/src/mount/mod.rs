@@ -34,6 +34,7 @@
 
 mod ahead;
 mod allocation;
+mod arrivals;
 mod call;
 mod changes;
 mod copies;

@@ -5,7 +5,8 @@
 //! * **A program opens a short file.** Its bytes are asked for with the open.
 //! * **It opens short files that were made together** (`grep -r`, `cp -r`, a build). The known files with the next
 //!   inode numbers are asked for too.
-//! * **It reads a file in order.** The mount stays as far ahead as the program has come, up to [`AHEAD_MAX`].
+//! * **It reads a file in order.** The mount stays as far ahead as the program has come, up to [`AHEAD_MAX`]. Many
+//!   such readers share the room.
 //! * **It reads longer files that were made together**, each to its end: see [`whole_files`].
 //! * **It jumps around in a file that does not change** (a table of a database). If the file is small enough to keep, the
 //!   mount fetches the whole windows around some of the reads.
@@ -23,6 +24,7 @@ mod whole_files;
 
 pub(super) use files::Files;
 
+use super::arrivals::Arrivals;
 use super::copies::Copies;
 use super::layouts::{Layouts, WINDOW, Window, inline_bytes, window_of};
 use crate::limits::{FILE_SIZE_MAX, INLINE_WRITE_MAX, PATTERN_US};
@@ -57,16 +59,19 @@ const JUMPS_NEXT: u32 = 8;
 const JUMPS_PAUSE: u32 = 1_024;
 /// A file is small enough to keep if this many like it fit into the cache: 16 MiB by default.
 const KEPT_FILES_IN_CACHE: usize = 16;
-/// The most opens, readers and files with jumps that are remembered.
+/// The most opens, readers of one file, and files with jumps that are remembered. With more readers, random reads would
+/// often seem to continue one.
 const RECENT_MAX: usize = 16;
+/// The most readers of all files.
+const READERS_MAX: usize = 256;
 
 #[derive(Default)]
 pub(super) struct ReadAhead {
     pub(super) layouts: Layouts,
     /// The short files that were opened last, and when.
     opened: VecDeque<(Ino, u64)>,
-    /// The bytes that the last guessed layouts have brought themselves, and when.
-    arrived: VecDeque<(u64, u64)>,
+    /// The bytes that the last guessed layouts have brought themselves.
+    arrived: Arrivals,
     readers: VecDeque<Reader>,
     whole_files: WholeFiles,
     jumps: VecDeque<Jumps>,
@@ -80,6 +85,8 @@ struct Reader {
     began: u64,
     reached: u64,
     asked: u64,
+    /// The time of the last read.
+    read_at: u64,
 }
 
 /// A version of a file, and the number of jumps in it until the next guess.
@@ -98,9 +105,14 @@ fn is_short(inode: &Inode) -> bool {
     inode.kind == Kind::File && (1..=INLINE_WRITE_MAX as u64).contains(&inode.size)
 }
 
-/// Returns the bytes of whole files that are fetched on each side of a reader: a quarter of the shell's room for them.
+/// Returns the bytes of slices that the shell can hold ahead of their readers.
+fn room_in_shell(copies: &Copies) -> u64 {
+    copies.caching.bytes as u64 / 8
+}
+
+/// Returns the bytes of whole files that are fetched on each side of a reader.
 fn lead(copies: &Copies) -> u64 {
-    AHEAD_MAX.min(copies.caching.bytes as u64 / 32)
+    AHEAD_MAX.min(room_in_shell(copies) / 4)
 }
 
 /// Whether a file is longer than a short one, and can be fetched as a whole.
@@ -169,7 +181,7 @@ impl ReadAhead {
 
     /// Returns the bytes of short files that may be asked for now.
     fn room_for_short(&self, now: u64) -> u64 {
-        let lately: u64 = self.arrived.iter().filter(|(_, at)| now < at + HOLD_UP_US).map(|(size, _)| size).sum();
+        let lately = self.arrived.within(HOLD_UP_US, now);
         lately.clamp(SHORT_BYTES_MIN, SHORT_BYTES_MAX).saturating_sub(self.under_way.values().sum())
     }
 
@@ -186,22 +198,38 @@ impl ReadAhead {
             self.whole_files.read((ino, size), lead(known.copies), now)
                 && self.layouts.get(window_of(read), inode).is_some()
         });
-        if end >= size {
-            let finished = medium.filter(|_| self.take_runs(ino) + (size - offset) > size / 2);
-            return finished.map(|inode| self.finished(ino, inode, known)).unwrap_or_default();
-        }
         // One read of the kernel may overtake another.
         let goes_on = |reader: &Reader| reader.ino == ino && reader.reached.abs_diff(offset) <= 2 * u64::from(len);
+        if end >= size {
+            let finished = medium.filter(|_| self.take_runs(ino) + (size - offset) > size / 2);
+            self.readers.retain(|reader| !goes_on(reader));
+            return finished.map(|inode| self.finished(ino, inode, known)).unwrap_or_default();
+        }
         let reader = self.readers.iter().position(goes_on).and_then(|at| self.readers.remove(at));
         let around = if reader.is_none() { self.jumped(window_of(read), known) } else { None };
-        let Reader { began, reached, asked, .. } =
-            reader.unwrap_or(Reader { ino, began: offset, reached: end, asked: if is_fetched { size } else { 0 } });
+        let new = Reader { ino, began: offset, reached: end, asked: if is_fetched { size } else { 0 }, read_at: now };
+        let Reader { began, reached, asked, .. } = reader.unwrap_or(new);
         let reached = reached.max(end);
         let from = asked.max(reached).next_multiple_of(WINDOW);
-        let to = size.min(reached + offset.saturating_sub(began).min(AHEAD_MAX));
-        self.readers.push_front(Reader { ino, began, reached, asked: asked.max(to) });
-        self.readers.truncate(RECENT_MAX);
+        let to = size.min(reached + offset.saturating_sub(began).min(self.share_of_room(known.copies, now)));
+        self.remember(Reader { ino, began, reached, asked: asked.max(to), read_at: now });
         (from..to).step_by(WINDOW as usize).filter_map(|offset| self.guess((ino, offset), 0)).chain(around).collect()
+    }
+
+    /// Returns the most bytes ahead of one more reader.
+    fn share_of_room(&self, copies: &Copies, now: u64) -> u64 {
+        let recent = self.readers.iter().take_while(|reader| now <= reader.read_at + PATTERN_US);
+        let others = recent.filter(|reader| reader.asked > reader.reached.next_multiple_of(WINDOW)).count() as u64;
+        AHEAD_MAX.min(room_in_shell(copies).max(AHEAD_MAX) / (others + 1))
+    }
+
+    fn remember(&mut self, reader: Reader) {
+        let mut of_file = self.readers.iter().enumerate().filter(|(_, other)| other.ino == reader.ino);
+        if let Some((oldest, _)) = of_file.nth(RECENT_MAX - 1) {
+            self.readers.remove(oldest);
+        }
+        self.readers.push_front(reader);
+        self.readers.truncate(READERS_MAX);
     }
 
     /// Ends the runs of reads in a file, and returns their bytes.
@@ -261,8 +289,7 @@ impl ReadAhead {
     pub(super) fn answered(&mut self, guess: &ReadLayout, layout: Option<Layout>, copies: &Copies, now: u64) {
         self.under_way.remove(&window_of(guess));
         let Some(layout) = layout else { return };
-        self.arrived.push_front((inline_bytes(&layout), now));
-        self.arrived.truncate(UNDER_WAY_MAX);
+        self.arrived.note(inline_bytes(&layout), now);
         if inline_bytes(&layout) > SHORT_BYTES_MIN {
             let readers = self.readers.iter_mut().filter(|reader| reader.ino == guess.ino);
             readers.for_each(|reader| reader.began = reader.reached + PAUSE);

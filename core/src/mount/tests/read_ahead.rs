@@ -348,3 +348,23 @@ fn a_reader_by_name_gets_the_files_with_the_next_names() {
         }
     }
 }
+
+#[test]
+fn many_files_that_are_read_in_turn_share_the_room_for_guesses() {
+    const FILES: u32 = 24;
+    const SLICES: u32 = 8;
+    let mut reader = Reader::new();
+    reader.script.mount.set_caching(Caching { bytes: 256 << 20, guesses: true });
+    let files = Vec::from_iter((0..FILES).map(|number| reader.world.file(&number.to_string())));
+    for (number, &ino) in (1..=FILES * SLICES).zip(files.iter().cycle()) {
+        let data = WriteData::Slice(slice(number.into(), MIB));
+        reader.world.run(&Cred::ROOT, Write { ino, at: WriteAt::End, data, kill_suid: false }).unwrap();
+    }
+    files.iter().for_each(|file| _ = reader.stat(*file));
+    for at in (0..4 * MIB).step_by(MIB as usize / 2) {
+        files.iter().for_each(|file| drop(reader.read(*file, at, MIB / 2)));
+    }
+    reader.stat(Ino::ROOT);
+    let unread = reader.prefetched.iter().filter(|part| part.id.number > u64::from(4 * FILES)).count() as u32;
+    assert!((FILES..=2 * FILES).contains(&unread), "{unread} slices");
+}
