@@ -50,13 +50,12 @@ impl World {
 
     /// Makes so many files in a directory, which are named by their numbers.
     pub(crate) fn fill(&mut self, dir: Ino, count: usize) {
-        for name in (0..count).map(|number| name(&number.to_string())) {
-            let file = Mknod { dir, name, kind: Kind::File, mode: 0o644, rdev: 0 };
-            let mut txn = self.txn();
-            file.run(&mut txn, &Cred::ROOT).expect("a new name");
-            let changes = txn.into_changes();
-            self.store.apply(changes);
-        }
+        (0..count).for_each(|number| self.add_file(dir, number));
+    }
+
+    pub(crate) fn add_file(&mut self, dir: Ino, number: usize) {
+        let file = Mknod { dir, name: name(&number.to_string()), kind: Kind::File, mode: 0o644, rdev: 0 };
+        self.change(|txn| file.run(txn, &Cred::ROOT));
     }
 
     pub(super) const NOW: Stamp = Stamp { secs: 1000, nanos: 0 };

@@ -24,6 +24,7 @@ mod awaited;
 mod missing;
 mod xattrs;
 
+use super::arrivals::Arrivals;
 use super::copies::Copies;
 use super::records::Records;
 use super::session::Question;
@@ -35,7 +36,7 @@ use crate::session::Reply;
 use crate::types::{Cookie, Errno, Ino, Kind, Name, Object};
 use awaited::{Awaited, page_around};
 use missing::Missing;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use xattrs::Xattrs;
 
 const UNDER_WAY_MAX: usize = 32;
@@ -44,6 +45,9 @@ const DIRECTORIES_AHEAD: usize = 64;
 const DIRECTORIES_AHEAD_MIN: usize = 4;
 /// A directory that is listed ahead counts once for each so many entries of its first page.
 const ENTRIES_AHEAD: usize = 256;
+/// A walk asks for as many entries at once as have come within this time, or for one page. On a slow link, further
+/// ones would hold up the renewal of the lease.
+const HOLD_UP_US: u64 = 150_000;
 /// The most directories that are remembered for a walk.
 const SHOWN_MAX: usize = 16_384;
 /// The number of different names of a page after which the page is listed, and the pages for which names are counted.
@@ -78,6 +82,10 @@ pub(super) struct Ahead {
     running: Option<Run>,
     /// The guesses that have no answer yet: their directories, and the places from which they list.
     under_way: Vec<(Ino, Cookie)>,
+    /// The entries that a walk's unanswered guesses will bring, for each directory.
+    expected: BTreeMap<Ino, u64>,
+    /// The entries that the last listings have brought.
+    arrived: Arrivals,
 }
 
 /// A page, and the number of those that are to follow it.
@@ -88,11 +96,17 @@ struct Run {
     is_upwards: bool,
     /// Whether the program looks the names up, and does not list them.
     is_for_lookups: bool,
+    /// The number of cookies that a full page probably spans. Removed names leave gaps between them.
+    span: u64,
 }
 
 impl Run {
     fn for_listing(listing: ReadDir, more: usize) -> Run {
-        Run { listing, more, is_upwards: false, is_for_lookups: false }
+        Run { listing, more, is_upwards: false, is_for_lookups: false, span: LISTING_MAX as u64 }
+    }
+
+    fn for_lookups(listing: ReadDir, more: usize) -> Run {
+        Run { is_for_lookups: true, ..Run::for_listing(listing, more) }
     }
 
     /// Starts a directory's newest page at cookie 0, so that the page also answers a listing. Returns `None` for a page
@@ -101,21 +115,28 @@ impl Run {
         let ReadDir { ino, after, max, .. } = self.listing;
         let unused = copies.cache.inode(ino).and_then(|dir| after.0.checked_sub(dir.next_cookie.0));
         let Some(unused) = unused else { return Some(self) };
-        let max = u64::from(max).saturating_sub(unused) as u32;
+        let max = u64::from(max).saturating_sub(unused.saturating_mul(LISTING_MAX as u64) / self.span) as u32;
         (max > 0).then_some(Run { listing: ReadDir { after: Cookie(0), max, ..self.listing }, ..self })
     }
 
     /// Returns the next page after this answer.
     fn next(self, entries: &[DirEntry], end: bool) -> Option<Run> {
-        let (page, after) = (LISTING_MAX as u64, self.listing.after.0);
-        let after = match self.is_upwards {
-            true if after == 0 => return None,
-            true => (entries.first()?.cookie.0 + page / 2 > after).then_some(Cookie(after + page))?,
-            false => entries.last().filter(|_| !end)?.cookie,
+        let (after, span) = match self.is_upwards {
+            true => page_above(self.listing.after, entries)?,
+            false => (entries.last().filter(|_| !end)?.cookie, self.span),
         };
         let listing = ReadDir { after, max: LISTING_MAX as u32, ..self.listing };
-        Some(Run { listing, more: self.more.checked_sub(1)?, ..self })
+        Some(Run { listing, more: self.more.checked_sub(1)?, span, ..self })
     }
+}
+
+/// Returns the start and the span of the page above these entries, unless they seem to be the newest ones. The span
+/// follows from their newer half. It is an eighth shorter, so that no name falls between the pages by chance.
+fn page_above(after: Cookie, entries: &[DirEntry]) -> Option<(Cookie, u64)> {
+    let (page, half) = (LISTING_MAX as u64, entries.len() / 2);
+    let depth = |at: usize| after.0.checked_sub(entries.get(at)?.cookie.0);
+    let span = page.max(depth(half)?.saturating_mul(page - page / 8) / (half as u64 + 1));
+    (depth(0)? < span / 2).then(|| (Cookie(after.0.saturating_add(span)), span))
 }
 
 struct Shown {
@@ -125,15 +146,14 @@ struct Shown {
     name: Name,
     /// Whether its guess is under way. It keeps the place for its subdirectories meanwhile.
     is_guessed: bool,
-    /// The number of entries in its first page, rounded up to a multiple of [`ENTRIES_AHEAD`].
-    entries: usize,
+    /// The number of its entries.
+    size: usize,
 }
 
 impl Shown {
     fn new(parent: Ino, entry: &DirEntry) -> Shown {
         let size = entry.attr.as_ref().map_or(0, |attr| attr.size as usize);
-        let entries = (size + 1).next_multiple_of(ENTRIES_AHEAD).min(LISTING_MAX);
-        Shown { parent, dir: entry.ino, cookie: entry.cookie, name: entry.name.clone(), is_guessed: false, entries }
+        Shown { parent, dir: entry.ino, cookie: entry.cookie, name: entry.name.clone(), is_guessed: false, size }
     }
 }
 
@@ -223,6 +243,7 @@ impl Ahead {
             (Query::GetXattr(_) | Query::ListXattr(_), ..) => self.xattrs.answered(reply, call == NOBODY),
             (Query::Lookup(lookup), _, Some(name)) => self.looked_up(lookup.dir, name, copies, now),
             (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, end }), Some(_)) => {
+                self.arrived.note(entries.len() as u64, now);
                 // A walk looks up evicted directories. Their page also has those that the walk has passed.
                 let may_be_passed = is_for_lookups && copies.is_crowded();
                 if !may_be_passed {
@@ -241,6 +262,7 @@ impl Ahead {
         }
         if let (NOBODY, Query::ReadDir(list)) = (call, query) {
             self.under_way.extract_if(.., |place| *place == (list.ino, list.after)).next();
+            self.expected.remove(&list.ino);
             if enters {
                 self.take_shown(list.ino);
             }
@@ -282,7 +304,7 @@ impl Ahead {
                     page.names.len() >= if copies.is_crowded() && are_apart { NEIGHBOURS_APART } else { NEIGHBOURS };
                 if page.is_listed {
                     self.awaited.saw_neighbours(now + PATTERN_US);
-                    self.due = Some(Run { listing, more, is_upwards, is_for_lookups: true });
+                    self.due = Some(Run { is_upwards, ..Run::for_lookups(listing, more) });
                 }
             }
             None => {
@@ -295,7 +317,7 @@ impl Ahead {
     fn looked_in_vain(&mut self, dir: Ino, copies: &Copies) {
         let inode = copies.cache.inode(dir).filter(|_| !copies.is_crowded());
         if let Some(listing) = inode.and_then(|inode| self.missing.denied_by_node(dir, inode)) {
-            self.due = Some(Run { listing, more: 0, is_upwards: false, is_for_lookups: true });
+            self.due = Some(Run::for_lookups(listing, 0));
         }
     }
 
@@ -360,22 +382,33 @@ impl Ahead {
         self.streak.min(copies.room_ahead() / LISTING_MAX).max(PAGES_AHEAD)
     }
 
+    /// Returns the number of entries that a walk may ask for now.
+    fn room_on_link(&self, now: u64) -> u64 {
+        self.arrived.within(HOLD_UP_US, now).max(LISTING_MAX as u64).saturating_sub(self.expected.values().sum())
+    }
+
     fn next_directory(&mut self, copies: &mut Copies, now: u64) -> Option<ReadDir> {
         while self.credit > 0 {
             let at = self.shown.iter().rposition(|shown| !shown.is_guessed)?;
-            let Shown { dir, entries, .. } = self.shown[at];
+            let Shown { dir, size, .. } = self.shown[at];
+            let entries = (size + 1).next_multiple_of(ENTRIES_AHEAD).min(LISTING_MAX);
+            let brings = size.min(entries) as u64;
+            if brings > self.room_on_link(now) {
+                return None;
+            }
             let page = ReadDir { ino: dir, after: Cookie(0), max: entries as u32, attrs: true };
             self.shown[at].is_guessed = !self.is_under_way(&page) && !copies.have_beginning(&page);
             let shown = &self.shown[at];
             // A crowded cache would lose a guess that lies far beyond the directories that it has.
             if shown.is_guessed || copies.is_crowded() {
-                self.credit = self.credit.saturating_sub(shown.entries / ENTRIES_AHEAD);
+                self.credit = self.credit.saturating_sub(entries / ENTRIES_AHEAD);
             }
             if shown.is_guessed {
                 // The answer brings no copy of a directory that was given back meanwhile.
                 for object in Object::of_listed(shown.parent, &shown.name, shown.dir) {
                     copies.cache.use_copy(&object, now);
                 }
+                self.expected.insert(dir, brings);
                 return Some(page);
             }
             self.shown.remove(at);

@@ -24,6 +24,8 @@ struct Reader {
     refuses_guesses: bool,
     /// The number of entries that the node has listed.
     listed: usize,
+    /// The time that each answer takes.
+    answer_us: u64,
 }
 
 impl Reader {
@@ -53,6 +55,7 @@ impl Reader {
             is_changing: false,
             refuses_guesses: false,
             listed: 0,
+            answer_us: 0,
         }
     }
 
@@ -61,12 +64,17 @@ impl Reader {
         Reader { store: World::with_files(count).store, ..Reader::new(&[]) }
     }
 
-    /// Makes so many directories of 150 files in the root, and gives the mount a cache of this size.
-    fn with_tree(dirs: usize, bytes: usize) -> Reader {
+    /// Makes so many directories in the root, each with so many files.
+    fn with_dirs(dirs: usize, files: usize) -> Reader {
         let mut world = World::new();
         let dirs = (0..dirs).map(|number| world.dir_of(&Cred::ROOT, Ino::ROOT, &number.to_string(), 0o755));
-        Vec::from_iter(dirs).into_iter().for_each(|dir| world.fill(dir, 150));
-        let mut reader = Reader { store: world.store, ..Reader::new(&[]) };
+        Vec::from_iter(dirs).into_iter().for_each(|dir| world.fill(dir, files));
+        Reader { store: world.store, ..Reader::new(&[]) }
+    }
+
+    /// Makes so many directories of 150 files, and gives the mount a cache of this size.
+    fn with_tree(dirs: usize, bytes: usize) -> Reader {
+        let mut reader = Reader::with_dirs(dirs, 150);
         reader.script.mount.set_caching(Caching { bytes, guesses: true });
         reader
     }
@@ -124,6 +132,7 @@ impl Reader {
                 self.listed += entries.len();
             }
             self.questions += 1;
+            self.script.now += self.answer_us;
             self.script.says(ToMount::Answer { id, reply, facts });
         }
     }
@@ -196,9 +205,10 @@ fn a_walk_waits_for_few_of_its_directories() {
 
 #[test]
 fn a_walk_has_the_whole_first_page_of_long_directories_listed_ahead() {
-    let mut reader = Reader::new(&[20, 600]);
+    let mut reader = Reader::with_dirs(20, 600);
     reader.list(Ino::ROOT).into_iter().for_each(|dir| reader.read(dir, 600));
-    assert_eq!(reader.script.mount.stats().asked, 2);
+    // Each directory costs one question. The first round trips show how many the link takes at once.
+    assert_eq!((reader.questions, reader.round_trips), (21, 6));
 }
 
 #[test]
@@ -535,5 +545,38 @@ fn lookups_in_one_directory_after_the_other_become_a_walk() {
             reader.round_trips,
             reader.listed
         );
+    }
+}
+
+#[test]
+fn lookups_from_old_names_to_new_ones_bring_few_entries_twice_although_most_names_were_removed() {
+    const FILES: usize = 4_000;
+    for gap_max in [3, 100] {
+        let mut world = World::new();
+        for number in 0..FILES {
+            world.add_file(Ino::ROOT, number);
+            let Some(Value::Inode(root)) = world.store.0.get_mut(&Key::Inode(Ino::ROOT)) else { panic!() };
+            root.next_cookie.0 += (number * number % 1_009 % gap_max) as u64;
+        }
+        let mut reader = Reader { store: world.store, ..Reader::new(&[]) };
+        reader.ask(GetAttr { ino: Ino::ROOT });
+        (0..FILES).for_each(|number| _ = reader.look_up(number));
+        let Reader { listed, round_trips, .. } = reader;
+        assert!(listed < 2 * FILES && round_trips < 30, "gaps below {gap_max}: {listed} entries, {round_trips} waits");
+    }
+}
+
+/// The renewals of the lease wait behind these entries.
+#[test]
+fn a_walk_asks_for_many_entries_at_once_only_if_they_come_quickly() {
+    for (answer_us, expected) in [(1_000, 6_000..20_000), (200_000, 1_000..3_000)] {
+        let mut reader = Reader { answer_us, ..Reader::with_dirs(20, 1_000) };
+        let mut most = 0;
+        for dir in reader.list(Ino::ROOT) {
+            let before = reader.listed;
+            reader.read(dir, 1);
+            most = most.max(reader.listed - before);
+        }
+        assert!(expected.contains(&most), "{most} entries at once, with {answer_us} us for each answer");
     }
 }

@@ -59,3 +59,20 @@ fn many_short_files_go_over_a_slow_link_without_the_loss_of_the_session() {
             .all(|number| std::fs::read(reader.path(&format!("files/{number}"))).unwrap() == random(number, 30_000))
     );
 }
+
+/// If the guesses hold up the renewal of the lease, the mount drops them with all other copies, again and again.
+#[test]
+fn a_walk_over_a_slow_link_fetches_its_directories_about_once() {
+    let cluster = Cluster::start();
+    let writer = cluster.mount();
+    sh(writer.dir(), "for dir in $(seq 24); do mkdir $dir; (cd $dir; seq -f file-number-%g 500 | xargs touch); done");
+    writer.sync();
+    drop(writer);
+    let [fast, slow] = [u32::MAX, 2 * BYTES_A_SECOND].map(|bytes_a_second| {
+        let way = Narrow::to(cluster.address(cluster.leader()), bytes_a_second);
+        let reader = Mount::start_with(&way.address(), &["-o", "stay"]);
+        assert_eq!(sh(reader.dir(), "find . -type f -empty | wc -l"), "12000\n");
+        way.carried()
+    });
+    assert!(slow < 2 * fast, "{slow} bytes over the slow link, and {fast} over the fast one");
+}
