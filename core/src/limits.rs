@@ -47,7 +47,7 @@ pub const OPERATION_KEYS_MAX: usize = 8_192;
 /// The number of keys after which a step of a node's machine starts nothing more. Remaining entries and queries wait
 /// for the next step.
 pub const STEP_KEYS_MAX: usize = 2 * OPERATION_KEYS_MAX;
-/// The most extents that one operation frees or looks at. Each costs four keys at most.
+/// The most extents that one operation frees or looks at. Each costs five keys at most.
 pub const EXTENTS_AT_ONCE: usize = 512;
 /// The most covers over one file's extents. A change that would add another one waits until some are settled.
 pub const COVERS_MAX: usize = 64;

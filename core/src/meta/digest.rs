@@ -1,23 +1,51 @@
-//! # A digest that tells whether bytes are still the same
+//! # Digests that tell whether bytes are still the same
 //!
-//! The digest is a number of 64 bits. Every word is mixed into it by an invertible step, so two texts that differ in
-//! only one word of eight bytes always have different digests; any other two texts collide with a chance of one in
-//! 2^64. The digest guards against changes, not against malice. A writer can construct two texts with the same digest,
-//! but deceives only readers of the same file. Nodes compare digests that each of them computed, so the algorithm must
-//! be the same on every machine, and for ever.
+//! A digest is a number of 64 bits. It guards against changes, not against malice: a writer can search for two texts
+//! with the same digest, but deceives only readers of the same file. Nodes compare digests that each of them computed,
+//! so an algorithm must be the same on every machine, and for ever.
+
+use bytes::Bytes;
+use siphasher::sip::SipHasher13;
+use std::hash::Hasher;
 
 const FACTOR: u64 = 0x9E37_79B9_7F4A_7C15;
 
-/// Computes the digest over bytes that arrive in parts; their boundaries do not matter.
+/// The algorithm for a file's bytes, which depends on the version in force.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Algorithm {
+    Weak,
+    SipHash,
+}
+
+impl Algorithm {
+    /// Returns the digest of these parts. Their boundaries do not matter.
+    pub(super) fn digest<'b>(self, parts: impl IntoIterator<Item = &'b Bytes>) -> u64 {
+        match self {
+            Algorithm::Weak => {
+                let mut digest = WeakDigest::default();
+                parts.into_iter().for_each(|part| digest.add(part));
+                digest.end()
+            }
+            Algorithm::SipHash => {
+                let mut hasher = SipHasher13::new();
+                parts.into_iter().for_each(|part| hasher.write(part));
+                hasher.finish()
+            }
+        }
+    }
+}
+
+/// A digest for counters and times. It sees every change within one word of eight bytes. But two bits of the next word
+/// cancel a change of a word's highest bit, so it is not fit for a file's bytes.
 #[derive(Default)]
-pub(crate) struct Digest {
+pub(crate) struct WeakDigest {
     number: u64,
     /// Bytes that do not fill a word yet, from the lowest on.
     word: u64,
     len: u64,
 }
 
-impl Digest {
+impl WeakDigest {
     pub(crate) fn add(&mut self, mut bytes: &[u8]) {
         while !self.len.is_multiple_of(8)
             && let Some((byte, rest)) = bytes.split_first()
@@ -59,16 +87,15 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn of(parts: &[&[u8]]) -> u64 {
-        let mut digest = Digest::default();
-        parts.iter().for_each(|part| digest.add(part));
-        digest.end()
+    fn of(parts: &[&[u8]]) -> [u64; 2] {
+        let parts = Vec::from_iter(parts.iter().map(|part| Bytes::copy_from_slice(part)));
+        [Algorithm::Weak, Algorithm::SipHash].map(|algorithm| algorithm.digest(&parts))
     }
 
     #[test]
     fn the_digest_never_changes_between_versions() {
-        assert_eq!(of(&[]), 0x9e37_79b9_e17d_05ad);
-        assert_eq!(of(&[b"a tree that is always true"]), 0x3de5_ebd4_c29c_e3c7);
+        assert_eq!(of(&[]), [0x9e37_79b9_e17d_05ad, 0xd1fb_a762_150c_532c]);
+        assert_eq!(of(&[b"a tree that is always true"]), [0x3de5_ebd4_c29c_e3c7, 0x084f_b44e_ce7e_faac]);
     }
 
     proptest! {
@@ -86,13 +113,13 @@ mod tests {
             let before = of(&[&bytes]);
             let at = at.index(bytes.len());
             bytes[at] ^= by;
-            prop_assert_ne!(of(&[&bytes]), before);
+            prop_assert!(of(&[&bytes]).iter().all(|now| !before.contains(now)));
         }
 
         #[test]
         fn appended_zeros_are_seen(bytes: Vec<u8>, zeros in 1_usize..20) {
             let longer = [bytes.clone(), vec![0; zeros]].concat();
-            prop_assert_ne!(of(&[&longer]), of(&[&bytes]));
+            prop_assert!(of(&[&longer]).iter().all(|now| !of(&[&bytes]).contains(now)));
         }
     }
 }

@@ -4,7 +4,7 @@
 //! into a slice ([`Merge`]). This module finds such runs in short steps, because the state is locked during each step.
 //! A run may be outdated by the time it is merged, so a merge is only applied if the bytes are still the same.
 
-use super::digest::Digest;
+use super::digest::Algorithm;
 use super::ops::{Merge, SliceRef};
 use super::{Content, Extent, Fault, Key, Store, Value};
 use crate::types::Ino;
@@ -44,10 +44,8 @@ pub struct Run {
 
 impl Run {
     /// Returns the command that replaces these bytes by this slice.
-    pub fn merge(&self, slice: SliceRef) -> Merge {
-        let mut digest = Digest::default();
-        digest.add(&self.bytes);
-        Merge { ino: self.ino, offset: self.offset, slice, digest: digest.end() }
+    pub(crate) fn merge(&self, slice: SliceRef, by: Algorithm) -> Merge {
+        Merge { ino: self.ino, offset: self.offset, slice, digest: by.digest([&self.bytes]) }
     }
 }
 
@@ -205,7 +203,7 @@ mod tests {
         }
         assert_eq!(all(&world), [(to, 0, 25 * EXTENTS_AT_ONCE)]);
         let run = Run { ino: to, offset: 0, bytes: vec![1; 25 * EXTENTS_AT_ONCE].into() };
-        world.run(&Cred::ROOT, run.merge(slice(1, run.bytes.len() as u32))).unwrap();
+        world.run(&Cred::ROOT, run.merge(slice(1, run.bytes.len() as u32), Algorithm::SipHash)).unwrap();
     }
 
     #[test]
@@ -256,7 +254,7 @@ mod tests {
                     Gathered::Run(run) => {
                         let slice = slice(100 + merged.len() as u64, run.bytes.len() as u32);
                         merged.insert(slice.id, run.bytes.clone());
-                        world.run(&Cred::ROOT, run.merge(slice)).unwrap();
+                        world.run(&Cred::ROOT, run.merge(slice, Algorithm::SipHash)).unwrap();
                     }
                     Gathered::More | Gathered::End => {}
                 }

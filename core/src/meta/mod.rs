@@ -29,7 +29,7 @@ mod codec;
 mod confine;
 mod content;
 pub mod delegation;
-mod digest;
+pub(crate) mod digest;
 mod gather;
 pub mod locks;
 mod namespace;

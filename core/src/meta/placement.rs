@@ -16,9 +16,13 @@
 
 use super::{Fault, Key, Run, SliceInfo, Store, Txn, Value};
 use crate::limits::{PATH_MAX, RULE_DEPTH_MAX};
-use crate::types::{Files, Ino, Rule, Rules};
+use crate::types::{Cookie, Files, Ino, Rule, Rules};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+
+/// The first version in which a rule finds a file by an older name. Rules decide the outcome of entries, so
+/// all builds must begin with that at the same entry.
+const FOLLOWS_OLDER_NAMES: u32 = 28;
 
 /// A cache of folder paths, for lookups of many files.
 type Folders = BTreeMap<Ino, Vec<u8>>;
@@ -36,6 +40,10 @@ pub(super) fn rules<E>(get: impl FnOnce(&Key) -> Result<Option<Value>, E>) -> Re
         Some(Value::Rules(rules)) => rules,
         _ => Rules::default(),
     })
+}
+
+fn follows_older_names(in_force: Option<Value>) -> bool {
+    matches!(in_force, Some(Value::Version(FOLLOWS_OLDER_NAMES..)))
 }
 
 impl Placement {
@@ -65,10 +73,11 @@ impl Placement {
             return Ok(None);
         }
         let keys = &mut self.keys;
-        path_of(ino, &mut self.folders, |key| {
+        let get = |key: &Key| {
             *keys += 1;
             state.get(key)
-        })
+        };
+        path_of(ino, &mut self.folders, get, |from, to| Ok(state.range(from, to, 1)?.pop()))
     }
 }
 
@@ -78,7 +87,7 @@ pub(super) fn rule_for<S: Store + ?Sized>(txn: &Txn<'_, S>, ino: Ino) -> Run<Opt
     if rules.0.is_empty() {
         return Ok(None);
     }
-    let path = path_of(ino, &mut Folders::new(), |key| txn.get(key))?;
+    let path = path_of(ino, &mut Folders::new(), |key| txn.get(key), |from, to| Ok(txn.range(from, to, 1)?.pop()))?;
     Ok(path.and_then(|path| rules.of(&path).map(|(files, rule)| (files.clone(), rule.clone()))))
 }
 
@@ -89,11 +98,13 @@ pub(super) fn lie_alike<S: Store + ?Sized>(txn: &Txn<'_, S>, one: Ino, other: In
     Ok(one == other || same(rule_for(txn, one)?, rule_for(txn, other)?))
 }
 
-/// Returns the path of a file by its newest name, or `None` if there is no such name or the file lies too deep.
+/// Returns the path of a file by its newest name, or by another one if that was removed. Returns `None` if the file has
+/// no name or lies too deep. `first` reads the first pair between two keys.
 fn path_of<E>(
     ino: Ino,
     folders: &mut Folders,
     mut get: impl FnMut(&Key) -> Result<Option<Value>, E>,
+    first: impl Fn(&Key, &Key) -> Result<Option<(Key, Value)>, E>,
 ) -> Result<Option<Vec<u8>>, E> {
     let (mut names, mut at) = (Vec::new(), ino);
     let mut path = loop {
@@ -104,13 +115,20 @@ fn path_of<E>(
             break known.clone();
         }
         let Some(Value::Inode(inode)) = get(&Key::Inode(at))? else { return Ok(None) };
-        let place = Key::Listing(inode.parent, Reverse(inode.place));
-        let Some(Value::Listing(name)) = get(&place)? else { return Ok(None) };
+        let older = |dir| Key::OlderName(at, Ino(dir), Cookie(0));
+        let (dir, place) = match inode.place {
+            Cookie::NONE if follows_older_names(get(&Key::Version)?) => match first(&older(0), &older(u64::MAX))? {
+                Some((Key::OlderName(_, dir, place), _)) => (dir, place),
+                _ => return Ok(None),
+            },
+            place => (inode.parent, place),
+        };
+        let Some(Value::Listing(name)) = get(&Key::Listing(dir, Reverse(place)))? else { return Ok(None) };
         names.push((at, name));
         if names.len() > RULE_DEPTH_MAX {
             return Ok(None);
         }
-        at = inode.parent;
+        at = dir;
     };
     while let Some((at, name)) = names.pop() {
         path.push(b'/');
@@ -129,7 +147,7 @@ fn path_of<E>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::ops::{CopyRange, PlaceFiles, Rename, RenameHow, Unlink, Write, WriteAt, WriteData};
+    use crate::meta::ops::{CopyRange, Link, PlaceFiles, Rename, RenameHow, Unlink, Write, WriteAt, WriteData};
     use crate::meta::testing::{World, fails, name, predicted, slice};
     use crate::meta::{Answer, Memory};
     use crate::types::{Cred, Errno, Member, Members, NodeId};
@@ -202,5 +220,33 @@ mod tests {
         world.write(far, 0, b"short");
         let short = CopyRange { from: far, to: two, ..copy(two) };
         assert_eq!(world.run(&Cred::ROOT, short), Ok(Answer::Copied(5)), "inline data is on every node");
+    }
+
+    #[test]
+    fn a_file_keeps_its_rule_when_its_newest_name_is_removed() {
+        let (mut world, a, b) = world();
+        let (ino, other) = (world.file("f"), world.file("other"));
+        renamed(&mut world, (Ino::ROOT, "f"), (a, "f"));
+        write(&mut world, ino, 1);
+        world.run(&Cred::ROOT, Link { ino, dir: b, name: name("backup") }).unwrap();
+        world.run(&Cred::ROOT, Unlink { dir: b, name: name("backup") }).unwrap();
+        for (version, node) in [(FOLLOWS_OLDER_NAMES - 1, 0), (FOLLOWS_OLDER_NAMES, 1)] {
+            world.store.0.insert(Key::Version, Value::Version(version));
+            assert_eq!(node_of(&world.store, 1), node, "in version {version}");
+        }
+        let copy = CopyRange { from: ino, from_offset: 0, to: other, to_offset: 0, len: 100 };
+        assert_eq!(world.run(&Cred::ROOT, copy), fails(Errno::EXDEV));
+    }
+
+    #[test]
+    fn a_restored_file_keeps_its_rule_when_its_next_backup_is_removed() {
+        let (mut world, ..) = world();
+        let [old, restored, new] = ["old.mp3", "restored.mp3", "new.mp3"].map(|text| world.file(text));
+        write(&mut world, old, 1);
+        for (from, to, backup) in [(old, restored, "old.mp3"), (restored, new, "new.mp3")] {
+            world.run(&Cred::ROOT, CopyRange { from, from_offset: 0, to, to_offset: 0, len: 100 }).unwrap();
+            world.run(&Cred::ROOT, Unlink { dir: Ino::ROOT, name: name(backup) }).unwrap();
+            assert_eq!(node_of(&world.store, 1), 3, "without {backup}");
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! A transaction: the changes that one operation, or one batch of operations, has made so far, above the store that it
 //! reads from.
 
+use super::digest::Algorithm;
 use super::value::When;
 use super::{Entry, Inode, Key, Run, Stop, Store, Value, Volume};
 use crate::limits::{EXTENTS_AT_ONCE, INLINE_WRITE_MAX};
@@ -38,6 +39,10 @@ pub struct Txn<'s, S: Store + ?Sized> {
     pub replays_copy_range: bool,
     /// Whether a change brings a ctime back from the future, in the version in force.
     pub resets_ctime: bool,
+    /// Whether a copy can take the place of the removed file that a slice was written for, in the version in force.
+    pub inherits_slices: bool,
+    /// The digest by which a merge compares its bytes, in the version in force.
+    pub(crate) merges_by: Algorithm,
 }
 
 impl<'s, S: Store + ?Sized> Txn<'s, S> {
@@ -58,6 +63,8 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
             has_long_extents: true,
             replays_copy_range: true,
             resets_ctime: true,
+            inherits_slices: true,
+            merges_by: Algorithm::SipHash,
         }
     }
 
@@ -71,7 +78,7 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
         When { stamp: self.now, resets_ctime: self.resets_ctime }
     }
 
-    fn count(&self, keys: usize) {
+    pub(super) fn count(&self, keys: usize) {
         self.keys.set(self.keys.get() + keys);
     }
 

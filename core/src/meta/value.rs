@@ -237,7 +237,8 @@ pub struct SliceInfo {
     /// The number of extents that name the slice.
     pub refs: u32,
     /// The file that the slice was written for, and the latest other file that shares it. The path of `file` decides
-    /// where the slice is stored, or the path of `shared` if `file` is gone.
+    /// where the slice is stored, or the path of `shared` if `file` is gone. The next copy then moves
+    /// `shared` into `file`.
     pub file: Ino,
     pub shared: Option<Ino>,
 }

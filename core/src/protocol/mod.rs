@@ -10,9 +10,11 @@ mod version;
 pub use batch::{Batch, Item};
 pub use messages::{Parcel, Roster, Seat, ToPeer, TreeId, Walked, WhyOver};
 pub use version::{
-    DELEGATES, KNOWS_GUESTS, LIMITS_BYTES, NEWEST, Speaks, Unspoken, Written, all_spoken, decode_batch, encode_batch,
+    COMPARES_ALL_KEYS, DELEGATES, KNOWS_GUESTS, LIMITS_BYTES, NEWEST, Speaks, Unspoken, Written, all_spoken,
+    decode_batch, encode_batch,
 };
 pub(crate) use version::{
-    DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, HIDES_REAPED, LONG_EXTENTS, NAMES_SERVICES,
-    REFUSES_AFTER_RETURN, REPLAYS_COPY_RANGE, RESETS_CTIME, RETURNS_GATES, REVOKES_SOME, UNNAMED, newest_of,
+    DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, HIDES_REAPED, INHERITS_SLICES, LONG_EXTENTS,
+    MERGES_BY_SIPHASH, NAMES_SERVICES, REFUSES_AFTER_RETURN, REPLAYS_COPY_RANGE, RESETS_CTIME, RETURNS_GATES,
+    REVOKES_SOME, UNNAMED, newest_of,
 };

@@ -108,8 +108,17 @@ pub(crate) const RESETS_CTIME: u32 = 26;
 /// The first version in which a holder's waiting command can give way to its return.
 pub(crate) const GIVES_WAY: u32 = 27;
 
+/// The first version in which a merge compares its bytes by SipHash.
+pub(crate) const MERGES_BY_SIPHASH: u32 = 28;
+
+/// The first version in which a copy can take the place of the removed file that a slice was written for.
+pub(crate) const INHERITS_SLICES: u32 = 28;
+
+/// The first version in which `fsck` compares the nodes' records of hard links and delegations too.
+pub const COMPARES_ALL_KEYS: u32 = 28;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = GIVES_WAY;
+pub const NEWEST: u32 = MERGES_BY_SIPHASH;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

@@ -2,9 +2,10 @@
 //! when and where to search.
 
 use crate::limits::EXTENTS_AT_ONCE;
-use crate::meta::ops::Merge;
+use crate::meta::digest::Algorithm;
+use crate::meta::ops::{Merge, SliceRef};
 use crate::meta::{Fault, FilePosition, Gather, Gathered, InlineRun, RunSizes};
-use crate::types::{SessionId, SliceId};
+use crate::types::{NodeId, SessionId, SliceId};
 use crate::view::Reader;
 
 /// The time, in multiples of `quiet_us`, for which a leader must have led before it searches all files.
@@ -42,6 +43,15 @@ pub struct MergeOrder {
     pub from: FilePosition,
     pub to: FilePosition,
     pub(crate) sizes: RunSizes,
+    /// If a newer version brings another algorithm meanwhile, the merge is refused and ordered again.
+    pub(crate) algorithm: Algorithm,
+}
+
+impl MergeOrder {
+    /// Returns the command for a run that these nodes have stored.
+    pub fn merge(&self, run: &InlineRun, nodes: Vec<NodeId>) -> Merge {
+        run.merge(SliceRef { id: self.slice, len: run.bytes.len() as u32, nodes }, self.algorithm)
+    }
 }
 
 /// The run that was found for an order, if any, and the position from which there may be more.

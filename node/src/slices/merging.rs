@@ -3,7 +3,6 @@
 
 use super::Slices;
 use crate::events::{Event, Events};
-use baton_core::meta::ops::SliceRef;
 use baton_core::node::Input;
 use baton_core::upkeep::{Looked, MergeOrder, Merged};
 use baton_core::view::Reader;
@@ -18,8 +17,8 @@ pub(crate) async fn merge(order: MergeOrder, reader: Reader, slices: Arc<Slices>
 }
 
 async fn merged(order: MergeOrder, reader: Reader, slices: Arc<Slices>) -> Merged {
-    let id = order.slice;
-    let looked = tokio::task::spawn_blocking(move || reader.look_for_run(&order)).await;
+    let (id, wanted) = (order.slice, order.clone());
+    let looked = tokio::task::spawn_blocking(move || reader.look_for_run(&wanted)).await;
     let Ok(Ok(Looked { run, next })) = looked else { return Merged::Failed };
     let Some(run) = run else { return Merged::Looked { merge: None, next } };
     // The replicas of a failed merge stay until a later one succeeds.
@@ -32,8 +31,7 @@ async fn merged(order: MergeOrder, reader: Reader, slices: Arc<Slices>) -> Merge
         Ok(nodes) if nodes.len() < slices.replicas_wanted_now() => Merged::Failed,
         Ok(nodes) => {
             tracing::debug!(slice = %id, ino = %run.ino, offset = run.offset, len = run.bytes.len(), "small writes were stored as a slice");
-            let merge = run.merge(SliceRef { id, len: run.bytes.len() as u32, nodes });
-            Merged::Looked { merge: Some(merge), next }
+            Merged::Looked { merge: Some(order.merge(&run, nodes)), next }
         }
         Err(fault) => {
             tracing::debug!(slice = %id, ?fault, "small writes could not be stored as a slice");

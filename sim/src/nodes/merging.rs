@@ -49,7 +49,7 @@ impl Nodes {
             && let Ok(Looked { run: Some(run), .. }) = reader.look_for_run(&order)
             && (run.ino, run.offset, run.bytes.len()) == (merge.ino, merge.offset, merge.slice.len as usize)
         {
-            *merge = run.merge(merge.slice.clone());
+            *merge = order.merge(&run, merge.slice.nodes.clone());
         }
         node.give(scene, Input::Looked { slice: order.slice, merged });
     }

@@ -10,7 +10,6 @@ use super::Nodes;
 use super::putting::{For, Putting};
 use crate::planted::Planted;
 use crate::scene::{Address, Event, Incarnation, Late, PutId, Scene};
-use baton_core::meta::ops::SliceRef;
 use baton_core::meta::{Placement, Store};
 use baton_core::mount::SliceFault;
 use baton_core::replicas::{Asking, enough_replicas, is_full, replicas_wanted};
@@ -183,7 +182,7 @@ impl Nodes {
 
     fn put_ends(&mut self, scene: &mut Scene, put: PutId) {
         let Some(putting) = self.puts.end(put) else { return };
-        let Putting { primary, incarnation, id, data, staying, mut have, full, whom, .. } = putting;
+        let Putting { primary, incarnation, id, staying, mut have, full, whom, .. } = putting;
         have.sort_by_key(|node| (node.0 != primary as u64 + 1, *node));
         scene.count(match have.len() {
             0 => "slice stored by nobody",
@@ -203,7 +202,7 @@ impl Nodes {
                 let delay = scene.rng.delay(scene.net.delay_us + 100);
                 scene.after(delay, Event::PutDone(mount, mount_incarnation, call, id, outcome));
             }
-            For::Merge(merge) => merge_stored(scene, (primary, incarnation), *merge, outcome, data.len() as u32),
+            For::Merge(merge) => merge_stored(scene, (primary, incarnation), *merge, outcome),
         }
     }
 }
@@ -221,13 +220,11 @@ fn merge_stored(
     whose: (usize, Incarnation),
     (order, looked): (MergeOrder, Looked),
     outcome: Result<Vec<NodeId>, SliceFault>,
-    len: u32,
 ) {
     let merged = match (outcome, looked.run) {
         (Ok(nodes), Some(run)) => {
             scene.count("small writes stored as a slice");
-            let slice = SliceRef { id: order.slice, len, nodes };
-            Merged::Looked { merge: Some(run.merge(slice)), next: looked.next }
+            Merged::Looked { merge: Some(order.merge(&run, nodes)), next: looked.next }
         }
         _ => Merged::Failed,
     };

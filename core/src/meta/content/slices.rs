@@ -30,8 +30,12 @@ pub(super) fn refer<S: Store + ?Sized>(txn: &mut Txn<'_, S>, ino: Ino, id: Slice
         (None, Some(new)) => SliceInfo { len: new.len, nodes: new.nodes.clone(), refs: 0, file: ino, shared: None },
         (None, None) => return Err(damaged()),
     };
-    if info.file != ino {
-        info.shared = Some(ino);
+    let displaced = if info.file == ino { None } else { info.shared.replace(ino) };
+    if let Some(displaced) = displaced.filter(|other| *other != ino)
+        && txn.inherits_slices
+        && txn.find_inode(info.file)?.is_none_or(|first| first.nlink == 0)
+    {
+        info.file = displaced;
     }
     info.refs = info.refs.checked_add(1).ok_or(Errno::EMLINK)?;
     txn.put(Key::Slice(id), Value::Slice(info));

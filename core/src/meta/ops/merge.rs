@@ -1,6 +1,6 @@
 use super::SliceRef;
 use crate::meta::{Answer, Content, Inode, Run, Step, Store, Txn};
-use crate::meta::{access, content, digest};
+use crate::meta::{access, content};
 use crate::types::{Cred, Errno, Ino};
 use serde::{Deserialize, Serialize};
 
@@ -36,32 +36,31 @@ impl Step for Merge {
 impl Merge {
     /// Returns the digest of the current bytes, if all of them are inline and one step can read their extents.
     fn digest_there<S: Store + ?Sized>(&self, txn: &Txn<'_, S>, inode: &Inode, end: u64) -> Run<Option<u64>> {
-        let mut there = digest::Digest::default();
+        let mut there = Vec::new();
         let mut at = self.offset;
         for span in content::spans(txn, (self.ino, inode), self.offset, end, txn.extents_at_once)? {
             match span.clip(at, end)? {
                 Some(content::Span { start, end, content: Content::Inline(bytes) }) if start == at => {
-                    there.add(&bytes);
+                    there.push(bytes);
                     at = end;
                 }
                 _ => return Ok(None),
             }
         }
-        Ok((at == end).then(|| there.end()))
+        Ok((at == end).then(|| txn.merges_by.digest(&there)))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::meta::digest::Algorithm;
     use crate::meta::ops::{ReadLayout, SetAttr};
     use crate::meta::testing::{SET_NOTHING, World, fails, slice, user};
     use crate::meta::{Key, PieceSource, Stop};
 
     fn digest_of(bytes: &[u8]) -> u64 {
-        let mut digest = digest::Digest::default();
-        digest.add(bytes);
-        digest.end()
+        Algorithm::SipHash.digest([&bytes.to_vec().into()])
     }
 
     fn merge(ino: Ino, offset: u64, number: u64, bytes: &[u8]) -> Merge {

@@ -1,6 +1,6 @@
 use crate::limits::REPLAYED_WRITE_MAX;
 use crate::meta::delegation::kept_with;
-use crate::meta::digest::Digest;
+use crate::meta::digest::WeakDigest;
 use crate::meta::{Answer, Key, Op, Run, Step, Store, Txn, Value};
 use crate::types::{Cred, Errno, Ino, Stamp};
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,7 @@ impl Replay {
         // Only a lock needs its session. Without one, broken locks refuse no write: the next holder of the lock cannot
         // have used the file yet.
         txn.session = session.filter(|_| txn.delegates_locks && self.op.changes_locks_of().is_some());
-        let mut digest = Digest::default();
+        let mut digest = WeakDigest::default();
         let answer = match &*self.op {
             Op::CopyRange(copy) if txn.replays_copy_range => {
                 // The source may have been revoked, and another mount may have changed its bytes.
@@ -60,7 +60,7 @@ impl Replay {
 }
 
 /// Completes a digest with the changed inodes and locks, without the fields that freeing extents changes in the background.
-fn outcome<S: Store + ?Sized>(txn: &Txn<'_, S>, mut digest: Digest) -> u64 {
+fn outcome<S: Store + ?Sized>(txn: &Txn<'_, S>, mut digest: WeakDigest) -> u64 {
     let mut add = |numbers: &[u64]| numbers.iter().for_each(|number| digest.add(&number.to_le_bytes()));
     for change in txn.changes() {
         match change {

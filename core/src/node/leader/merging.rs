@@ -211,7 +211,7 @@ impl Merging {
         self.orders += 1;
         let slice = merged_slice(here.consensus.term(), self.orders);
         self.order = Some(Order { slice, from, to, since: now, walks });
-        Some(MergeOrder { slice, from, to, sizes: self.rule.sizes })
+        Some(MergeOrder { slice, from, to, sizes: self.rule.sizes, algorithm: here.state.merges_by() })
     }
 
     /// Handles the outcome of an order, unless the order is from an earlier leadership. Returns the merge to propose.

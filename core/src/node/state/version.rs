@@ -18,10 +18,11 @@
 //! the data is good and only the build is wrong.
 
 use super::{Effect, State};
+use crate::meta::digest::Algorithm;
 use crate::meta::{Fault, Key, Store, Value};
 use crate::node::config::Unfit;
 use crate::node::io::Output;
-use crate::protocol::{Speaks, UNNAMED, Written};
+use crate::protocol::{MERGES_BY_SIPHASH, Speaks, UNNAMED, Written};
 use std::collections::BTreeMap;
 
 /// Returns the version in force according to a state, if its cluster was formed.
@@ -43,6 +44,10 @@ pub fn spoken_in_force<S: Store + ?Sized>(state: &S, speaks: Speaks) -> Result<O
 }
 
 impl State {
+    pub(in crate::node) fn merges_by(&self) -> Algorithm {
+        if self.in_force >= Some(MERGES_BY_SIPHASH) { Algorithm::SipHash } else { Algorithm::Weak }
+    }
+
     /// Notes that entries are written and applied in this version from here on. `None`: there is no cluster yet.
     pub(super) fn is_in_force(&mut self, version: Option<u32>) {
         if let Some(version) = version {

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::meta::Step;
-use crate::meta::ops::{Mknod, ReadLayout, SliceRef, Write, WriteAt, WriteData};
+use crate::meta::ops::{Mknod, ReadLayout, Unlink, Write, WriteAt, WriteData};
+use crate::meta::testing::name;
 use crate::meta::{InlineRun, PieceSource, Txn};
 use crate::types::Kind;
 use bytes::Bytes;
@@ -24,12 +25,14 @@ struct Writer {
 
 impl Writer {
     fn new() -> Writer {
-        let mut cluster = Cluster::formed();
+        Writer::in_cluster(Cluster::formed())
+    }
+
+    fn in_cluster(mut cluster: Cluster) -> Writer {
         let leader = cluster.leader();
         let session = cluster.greet(leader);
         let mut writer = Writer { cluster, session, number: 0, ino: Ino(2), len: 0 };
-        let name = Name::new(b"f").unwrap();
-        writer.command(Mknod { dir: Ino::ROOT, name, kind: Kind::File, mode: 0o644, rdev: 0 });
+        writer.command(Mknod { dir: Ino::ROOT, name: name("f"), kind: Kind::File, mode: 0o644, rdev: 0 });
         writer
     }
 
@@ -68,8 +71,7 @@ impl Writer {
     fn found(&self, node: NodeId, order: &MergeOrder) -> (InlineRun, Merged) {
         let looked = self.cluster.machine(node).reader().look_for_run(order).unwrap();
         let run = looked.run.expect("something to merge");
-        let slice = SliceRef { id: order.slice, len: run.bytes.len() as u32, nodes: vec![NodeId(1), NodeId(2)] };
-        let merge = Some(run.merge(slice));
+        let merge = Some(order.merge(&run, vec![NodeId(1), NodeId(2)]));
         (run, Merged::Looked { merge, next: looked.next })
     }
 
@@ -221,4 +223,39 @@ fn a_new_leader_searches_all_files_and_old_orders_have_no_effect() {
     assert_eq!((writer.merge_all(), writer.layout(new)), (vec![], (0, 4 * PIECE as u64)));
     writer.cluster.pass(60_000_000);
     assert_eq!(writer.cluster.orders, [], "once");
+}
+
+/// The digest of older versions does not tell the two vectors apart.
+#[test]
+fn a_merge_does_not_undo_the_negation_of_a_vector() {
+    let vector = |factor: f32| [1.0, 2.0, 3.0].map(|part| (part * factor).to_le_bytes()).concat();
+    let mut writer = Writer::in_cluster(Cluster::delegating());
+    writer.append(4);
+    writer.write(4, vector(1.0));
+    let (node, order) = writer.next_order(QUIET_US + 500_000).expect("an order");
+    let (_, merged) = writer.found(node, &order);
+    writer.write(4, vector(-1.0));
+    writer.looked(node, order.slice, merged);
+    assert_eq!((writer.merge_all(), writer.layout(node)), (vec![], (writer.len, 0)));
+    writer.wait(QUIET_US);
+    writer.merge_all();
+    assert_eq!(writer.layout(node), (0, writer.len));
+}
+
+#[test]
+fn a_file_is_merged_while_others_are_removed_without_a_pause() {
+    let mut writer = Writer::new();
+    let leader = writer.cluster.leader();
+    writer.append(4);
+    for _ in 0..2 * QUIET_US / TICK_US {
+        writer.command(Mknod { dir: Ino::ROOT, name: name("spool"), kind: Kind::File, mode: 0o644, rdev: 0 });
+        writer.command(Unlink { dir: Ino::ROOT, name: name("spool") });
+        writer.wait(TICK_US);
+        for (_, _, message) in std::mem::take(&mut writer.cluster.mounts) {
+            if let ToMount::WhoHolds { round, .. } = message {
+                writer.cluster.says_at(leader, CONN, ToNode::Holds { round, inos: Vec::new() });
+            }
+        }
+    }
+    assert_eq!(writer.cluster.orders.len(), 1);
 }

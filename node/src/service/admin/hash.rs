@@ -1,4 +1,7 @@
 use baton_core::meta::{Fault, Key, Store, encode_key, encode_value};
+use baton_core::node::in_force;
+use baton_core::protocol::COMPARES_ALL_KEYS;
+use baton_core::types::SessionId;
 
 /// Returns a checksum of the whole state.
 pub(super) fn hash(state: &dyn Store) -> Result<u32, Fault> {
@@ -8,8 +11,9 @@ pub(super) fn hash(state: &dyn Store) -> Result<u32, Fault> {
         let value = state.get(&key)?.and_then(|value| encode_value(&value).ok());
         hash = crc32c::crc32c_append(hash, &value.unwrap_or_default());
     }
+    let end = if in_force(state)? >= Some(COMPARES_ALL_KEYS) { Key::Delegated(SessionId(u64::MAX)) } else { Key::LAST };
     loop {
-        let step = state.range(&from, &Key::LAST, STEP)?;
+        let step = state.range(&from, &end, STEP)?;
         // The last record of a full step is left out here, because the next step begins with it.
         let full = step.len() == STEP;
         let taken = if full { STEP - 1 } else { step.len() };
@@ -20,6 +24,28 @@ pub(super) fn hash(state: &dyn Store) -> Result<u32, Fault> {
         match step.into_iter().next_back() {
             Some((last, _)) if full => from = last,
             _ => return Ok(hash),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use baton_core::meta::{Memory, Value};
+    use baton_core::types::{Cookie, Ino};
+
+    #[test]
+    fn hard_links_and_delegations_count_once_all_nodes_count_them() {
+        for (version, counts) in [(COMPARES_ALL_KEYS - 1, false), (COMPARES_ALL_KEYS, true)] {
+            let mut state = Memory([(Key::Version, Value::Version(version))].into());
+            for (key, value) in [
+                (Key::OlderName(Ino(2), Ino::ROOT, Cookie::FIRST), Value::OlderName),
+                (Key::Delegated(SessionId(1)), Value::Delegated(Default::default())),
+            ] {
+                let before = hash(&state);
+                state.0.insert(key, value);
+                assert_eq!(hash(&state) != before, counts);
+            }
         }
     }
 }
