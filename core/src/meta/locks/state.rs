@@ -28,6 +28,7 @@ pub(in crate::meta) fn load<S: Store + ?Sized>(txn: &Txn<'_, S>, ino: Ino) -> Ru
 
 /// Stores an object's locks, and updates their index.
 pub(in crate::meta) fn store<S: Store + ?Sized>(txn: &mut Txn<'_, S>, ino: Ino, locks: FileLocks) -> Run<()> {
+    txn.count(locks.extra_keys());
     let old = load(txn, ino)?;
     if old == locks {
         return Ok(());

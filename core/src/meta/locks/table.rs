@@ -46,6 +46,12 @@ impl FileLocks {
         self.held.len() + self.waiting.len()
     }
 
+    /// Returns how many keys a change of this table counts as. It copies every lock a few times, and compares each
+    /// waiting request with the held locks.
+    pub(super) fn extra_keys(&self) -> usize {
+        self.len() / 8 + self.waiting.len() * self.held.len() / 2_048
+    }
+
     /// Grants a lock that conflicts with no held one. The owner's overlapping locks are cut or removed. Returns whether
     /// one of the old locks blocked more than the new one does, so that waiting requests may now succeed.
     pub(in crate::meta) fn hold(&mut self, mut lock: FileLock) -> bool {

@@ -367,4 +367,14 @@ mod tests {
         assert_eq!(left, [(5, false), (3, true), (1, true)]);
         assert!(world.store.0.keys().all(|key| !matches!(key, Key::Locks(_) | Key::EndedSession(_))));
     }
+
+    #[test]
+    fn a_step_applies_only_a_few_changes_of_a_long_table() {
+        let mut world = World::new();
+        let ino = full_of_locks(&mut world, "f", LOCKS_MAX);
+        world.session = Some(SessionId(1));
+        let unlock = Unlock { ino, owner: 1, kind: Process, start: 0, end: 0 };
+        let keys = world.change(|txn| unlock.run(txn, &Cred::ROOT).map(|_| txn.keys()));
+        assert!(crate::limits::STEP_KEYS_MAX / keys < 50, "{keys} keys");
+    }
 }
