@@ -9,7 +9,7 @@ mod room;
 
 pub use balance::{Shares, Takeover};
 pub use placement::{
-    Asking, enough_replicas, is_full, is_full_disk, misplaced, replicas_wanted, spare_replica, with_room,
+    Asking, enough_replicas, is_full, is_full_disk, misplaced, replicas_wanted, score, spare_replica, with_room,
 };
 pub(crate) use placement::{list_replica, missing, wants_replica};
 pub use room::room_for_all;

@@ -18,9 +18,11 @@
 //! losses than file data if other nodes vote. If a node stops serving files, its replicas count as missing, and are
 //! surplus as soon as enough other nodes have some.
 
+use super::room::for_data;
 use crate::limits::{DISK_RESERVE, REPLICAS};
 use crate::meta::SliceInfo;
 use crate::types::{Members, NodeId, Rule, SliceId, Space};
+use siphasher::sip::SipHasher13;
 use std::collections::BTreeMap;
 
 /// With this many nodes or more, five of them vote, and two may be lost.
@@ -59,35 +61,39 @@ pub struct Asking {
 
 impl Asking {
     /// Puts the nodes in order: first those that a rule names, as many as the rule asks for, if they are neither slow
-    /// nor away; then the node that received the slice, if it keeps data at all; then those with the most room; and at
-    /// last those that are slow or away. If there are too few other nodes, slow ones are also asked at once.
+    /// nor away; then the node that received the slice, if it keeps data at all; then those with the highest [`score`];
+    /// and at last those that are slow or away. If there are too few other nodes, slow ones are also asked at once.
     pub fn of(
         me: NodeId,
         members: &Members,
         rule: Option<&Rule>,
         is_slow: impl Fn(NodeId) -> bool,
-        mut room: impl FnMut(NodeId) -> u64,
+        mut score: impl FnMut(NodeId) -> u64,
     ) -> Asking {
         let (staying, away) = (members.staying(), members.away());
         let waits = |node: &NodeId| *node != me && away.contains(node) || is_slow(*node);
         let (slow, quick): (Vec<NodeId>, Vec<NodeId>) = staying.iter().partition(|node| waits(node));
-        let quick: Vec<(NodeId, u64)> = quick.into_iter().map(|node| (node, room(node))).collect();
+        let quick: Vec<(NodeId, u64)> = quick.into_iter().map(|node| (node, score(node))).collect();
         let (wanted, enough) = (replicas_wanted(staying.len()), enough_replicas(staying.len()));
         let at_once = if quick.len() >= enough { wanted.min(quick.len()) } else { enough };
-        let order = place(me, &quick, wanted);
+        let order = place(me, &quick);
         let first = rule.map_or(0, |rule| rule.wanted(&order, wanted));
         Asking { order: by_rule(order, rule, first).into_iter().chain(slow).collect(), at_once }
     }
 }
 
-/// Puts as many nodes first as a slice needs: this node, then the others with the most room. The rest follow as they
-/// are, in case one of the first fails.
-fn place(me: NodeId, reachable: &[(NodeId, u64)], wanted: usize) -> Vec<NodeId> {
+/// Returns a node's score for a new slice: its room, less up to a tenth by lot. By room alone, all writers of a cluster
+/// would wait for the same two disks, even if all disks are alike.
+pub fn score(id: SliceId, node: NodeId, space: Space) -> u64 {
+    let lot = SipHasher13::new_with_keys(id.session.0, id.number).hash(&node.0.to_le_bytes());
+    space.free - lot % (for_data(space).free / 10 + 1)
+}
+
+/// Puts this node first, and the others in the order of their scores.
+fn place(me: NodeId, reachable: &[(NodeId, u64)]) -> Vec<NodeId> {
     let mut order = reachable.to_vec();
-    order.sort_by_key(|(node, free)| (*node != me, std::cmp::Reverse(*free), *node));
-    order.truncate(wanted);
-    let rest = reachable.iter().filter(|pair| !order.contains(pair)).copied().collect::<Vec<_>>();
-    order.into_iter().chain(rest).map(|(node, _)| node).collect()
+    order.sort_by_key(|(node, score)| (*node != me, std::cmp::Reverse(*score), *node));
+    order.into_iter().map(|(node, _)| node).collect()
 }
 
 /// Moves up to `first` of the rule's nodes to the front. The order does not change otherwise.
@@ -219,11 +225,25 @@ mod tests {
     use crate::types::{Ino, MemberChange, Services, SessionId};
 
     #[test]
-    fn the_receiver_comes_first_then_those_with_room() {
+    fn the_receiver_comes_first_then_those_with_high_scores() {
         let reachable = [(NodeId(1), 10), (NodeId(2), 30), (NodeId(3), 20), (NodeId(4), 40)];
-        assert_eq!(place(NodeId(1), &reachable, 3), [1, 4, 2, 3].map(NodeId));
-        assert_eq!(place(NodeId(1), &reachable[..1], 3), [NodeId(1)]);
-        assert_eq!(place(NodeId(9), &reachable, 3), [4, 2, 3, 1].map(NodeId), "it is to leave");
+        assert_eq!(place(NodeId(1), &reachable), [1, 4, 2, 3].map(NodeId));
+        assert_eq!(place(NodeId(1), &reachable[..1]), [NodeId(1)]);
+        assert_eq!(place(NodeId(9), &reachable), [4, 2, 3, 1].map(NodeId), "it is to leave");
+    }
+
+    #[test]
+    fn new_slices_spread_over_all_disks_with_about_the_most_room() {
+        let members = Members::founding((1..=30).map(|id| (NodeId(id), format!("host:{id}"))));
+        // The disks have about 80 and 100 GiB free in turn.
+        let space = |NodeId(id)| Space { total: 1 << 40, free: ((80 + id % 2 * 20) << 30) + (id << 20) };
+        let mut replicas = [0; 31];
+        for id in (0..15_000).map(slice) {
+            let asking = Asking::of(NodeId(30), &members, None, |_| false, |node| score(id, node, space(node)));
+            asking.order[1..asking.at_once].iter().for_each(|node| replicas[node.0 as usize] += 1);
+        }
+        let is_fair = |(node, count): (usize, &usize)| count.abs_diff(node % 2 * 2_000) <= node % 2 * 300;
+        assert!(replicas.iter().enumerate().all(is_fair), "{replicas:?}");
     }
 
     #[test]
@@ -233,7 +253,7 @@ mod tests {
                 Asking::of(NodeId(1), members, None, |node| slow.contains(&node.0), |node| node.0);
             (order.into_iter().map(|node| node.0).collect::<Vec<_>>(), at_once)
         };
-        assert_eq!(asked(&five(), &[]), (vec![1, 5, 4, 2, 3], 3));
+        assert_eq!(asked(&five(), &[]), (vec![1, 5, 4, 3, 2], 3));
         assert_eq!(asked(&five(), &[1, 5]), (vec![4, 3, 2, 1, 5], 3));
         assert_eq!(asked(&five(), &[2, 3, 4]), (vec![1, 5, 2, 3, 4], 3), "two are not enough");
         assert_eq!(asked(&five(), &[2, 3, 4, 5]), (vec![1, 2, 3, 4, 5], 3));
@@ -284,8 +304,8 @@ mod tests {
             let Asking { order, at_once } = Asking::of(NodeId(1), members, Some(rule), is_slow, |node| node.0);
             (order.into_iter().map(|node| node.0).collect::<Vec<_>>(), at_once)
         };
-        assert_eq!(asked(&five(), &on(&[2, 3], None), &[]), (vec![2, 3, 1, 5, 4], 3));
-        assert_eq!(asked(&five(), &on(&[1, 2, 3], Some(1)), &[]), (vec![1, 5, 4, 2, 3], 3), "one replica is there");
+        assert_eq!(asked(&five(), &on(&[2, 3], None), &[]), (vec![3, 2, 1, 5, 4], 3));
+        assert_eq!(asked(&five(), &on(&[1, 2, 3], Some(1)), &[]), (vec![1, 5, 4, 3, 2], 3), "one replica is there");
         assert_eq!(asked(&five(), &on(&[2, 3], None), &[2]), (vec![3, 1, 5, 4, 2], 3));
         let (away, _) = five().after(&MemberChange::Away(NodeId(2))).unwrap();
         assert_eq!(asked(&away, &on(&[2], None), &[]), (vec![1, 5, 4, 3, 2], 3), "as many replicas as without a rule");

@@ -23,7 +23,7 @@ use crate::storage::slices::{Cache, Stats};
 use crate::unpoisoned::unpoisoned;
 use baton_core::meta::{Fault, Key, Placement, Store, Value};
 use baton_core::mount::{SliceFault, SlicePart};
-use baton_core::replicas::{Asking, enough_replicas, is_full, is_full_disk, replicas_wanted, with_room};
+use baton_core::replicas::{Asking, enough_replicas, is_full, is_full_disk, replicas_wanted, score, with_room};
 use baton_core::types::{Ino, Members, NodeId, Principal, Rule, SessionId, SliceId, Space};
 use baton_core::upkeep::Survey;
 use baton_core::view::Reader;
@@ -77,9 +77,9 @@ impl Slices {
         if no_room(&members, &spaces) {
             return Err(SliceFault::Full);
         }
-        let room = |node| spaces.get(&node).map_or(0, |space| space.free);
+        let scores = |node| spaces.get(&node).map_or(0, |space| score(id, node, *space));
         let rule = self.rule_for(file).map(|rule| with_room(&rule, &spaces));
-        let asking = Asking::of(self.me, &members, rule.as_ref(), |node| self.replicas.is_slow(node), room);
+        let asking = Asking::of(self.me, &members, rule.as_ref(), |node| self.replicas.is_slow(node), scores);
         let (mut have, full) = put::put(&self.replicas, id, data, self.cache_for(file), asking, enough).await;
         if have.len() >= enough {
             have.sort_by_key(|node| (*node != self.me, *node));
