@@ -129,6 +129,8 @@ fn peer(node: NodeId, member: &Member, here: &Here, leader: Option<&Leader>) -> 
     let is_me = node == here.me();
     let leader = leader.filter(|_| here.leads());
     let progress = leader.and_then(|_| here.consensus.progress().get(node.0));
+    // Raft clears its own mark at each check of the quorum, until the next answer comes.
+    let is_active = |progress: &raft::Progress| progress.recent_active || here.consensus.is_there(node, here.mono());
     let is_needed = |serves| {
         let change = MemberChange::Serves(node, serves);
         here.consensus.members().after(&change) == Err(NoChange::Needed(node))
@@ -149,6 +151,6 @@ fn peer(node: NodeId, member: &Member, here: &Here, leader: Option<&Leader>) -> 
             _ if is_me => Some(here.reports.fetching()),
             leader => leader.and_then(|leader| leader.fetching(node, here)),
         },
-        active: if is_me { Some(true) } else { progress.map(|progress| progress.recent_active) },
+        active: if is_me { Some(true) } else { progress.map(is_active) },
     }
 }

@@ -69,7 +69,7 @@ impl Seats {
             };
         }
         self.look_for_lag(here);
-        // A node keeps the tokens of the commands that it admitted until it has applied them, and others wait for these.
+        // A node keeps the tokens of its admitted commands until it has applied them, and others wait for these.
         let keeps_up = |node: &&NodeId| !self.fetching.contains(node) && !self.lagging.contains(node);
         let others = here.consensus.members().nodes.keys().filter(keeps_up);
         let there = others.filter_map(|node| Some((*node, here.consensus.incarnation_of(*node, now)?))).collect();

@@ -244,3 +244,22 @@ fn a_node_that_lags_far_behind_loses_its_tokens_until_it_has_caught_up() {
     cluster.pass(6_000_000);
     assert!(cluster.machine(leader).parts.gate.tree().seats.contains_key(&node));
 }
+
+#[test]
+fn a_follower_whose_answers_take_a_moment_is_never_called_unreachable() {
+    let mut cluster = Cluster::formed();
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let unreachable = |cluster: &Cluster| {
+        cluster.machine(leader).status().peers.iter().filter(|peer| peer.active == Some(false)).count()
+    };
+    for _ in 0..100 {
+        cluster.now += TICK_US;
+        let outputs = cluster.peers.get_mut(&leader).unwrap().machine.step(at(cluster.now), vec![Input::Tick]);
+        assert_eq!(unreachable(&cluster), 0);
+        outputs.into_iter().for_each(|output| cluster.carry_out(leader, output));
+        cluster.settle();
+    }
+    cluster.cut.insert(follower);
+    cluster.pass(3_000_000);
+    assert_eq!(unreachable(&cluster), 1);
+}
