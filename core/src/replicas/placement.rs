@@ -18,7 +18,6 @@
 //! losses than file data if other nodes vote. If a node stops serving files, its replicas count as missing, and are
 //! surplus as soon as enough other nodes have some.
 
-use super::room::for_data;
 use crate::limits::{DISK_RESERVE, REPLICAS};
 use crate::meta::SliceInfo;
 use crate::types::{Members, NodeId, Rule, SliceId, Space};
@@ -86,7 +85,7 @@ impl Asking {
 /// would wait for the same two disks, even if all disks are alike.
 pub fn score(id: SliceId, node: NodeId, space: Space) -> u64 {
     let lot = SipHasher13::new_with_keys(id.session.0, id.number).hash(&node.0.to_le_bytes());
-    space.free - lot % (for_data(space).free / 10 + 1)
+    space.free - lot % (space.free.saturating_sub(DISK_RESERVE) / 10 + 1)
 }
 
 /// Puts this node first, and the others in the order of their scores.
