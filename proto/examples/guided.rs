@@ -52,9 +52,11 @@ mod fuzzing {
     /// Generates valid messages, which mutations alone would take long to find.
     fn valid() -> BoxedStrategy<Vec<u8>> {
         let entry = |command| Batch { stamp: Stamp::default(), items: vec![Item::Command { command, deny: None }] };
+        let packed = |page| v1::ToMount::new(page, baton_proto::ListingForm::Packed).encode_to_vec();
         prop_oneof![
             6 => common::to_node().prop_map(|message| v1::ToNode::from(message).encode_to_vec()),
             1 => common::to_mount().prop_map(|message| v1::ToMount::from(message).encode_to_vec()),
+            1 => common::listing().prop_map(packed),
             1 => common::peer_frame().prop_map(|frame| v1::PeerFrame::from(frame).encode_to_vec()),
             1 => common::put_slice().prop_map(|put| v1::PutSlice::from(put).encode_to_vec()),
             1 => common::command().prop_map(move |command| encode_batch(15, &entry(command)).unwrap()),

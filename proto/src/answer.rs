@@ -3,6 +3,7 @@
 use crate::bad::{BadMessage, Why};
 use crate::field::{Field, Message, at_least, at_most, messages, need};
 use crate::ops::is_target;
+use crate::packed::unpack;
 use crate::session::read_client;
 use crate::types::few_nodes;
 use crate::v1::{self, answer::Is, piece::Source};
@@ -99,7 +100,9 @@ impl From<Answer> for v1::Answer {
             Answer::Done => Is::Done(v1::Unit {}),
             Answer::Attr(attr) => Is::Attr(attr.into()),
             Answer::Target(target) => Is::Target(target),
-            Answer::Listing { entries, end } => Is::Listing(v1::Listing { entries: wire_entries(entries), end }),
+            Answer::Listing { entries, end } => {
+                Is::Listing(v1::Listing { entries: wire_entries(entries), end, packed: None })
+            }
             Answer::Layout(layout) => Is::Layout(layout.into()),
             Answer::Written { offset, attr } => Is::Written(v1::Written { offset, attr: attr.into_wire() }),
             Answer::Copied(bytes) => Is::Copied(bytes),
@@ -138,6 +141,12 @@ impl TryFrom<v1::Answer> for Answer {
             Is::Target(target) => {
                 is_target(&target, "target")?;
                 Answer::Target(target)
+            }
+            Is::Listing(v1::Listing { entries, end, packed: Some(packed) }) => {
+                if !entries.is_empty() {
+                    return Err(Why::Order("the listing has plain entries too").at("packed"));
+                }
+                Answer::Listing { entries: unpack(packed).map_err(|bad| bad.within("packed"))?, end }
             }
             Is::Listing(listing) => {
                 at_most(listing.entries.len(), LISTING_MAX, "entries")?;

@@ -21,7 +21,7 @@
 //! `FORMAT_VERSION` is raised, and the new code only runs where the new version is in force. `FORMAT_OLDEST`
 //! stays, so that nodes can be updated one after the other; a later build raises it, when nobody should need the old
 //! rules any more. Until the first release, both may be raised together: there is no cluster yet that must be upgraded
-//! while it runs.
+//! while it runs. A shorter form of the same message needs no version, if the receiver asks for it ([`ListingForm`]).
 
 mod access;
 mod addressee;
@@ -37,6 +37,7 @@ mod field;
 pub mod keys;
 mod listed;
 mod ops;
+mod packed;
 mod peer;
 mod raft;
 mod session;
@@ -50,6 +51,7 @@ pub use addressee::Addressee;
 pub use attachment::{attach_data, detach_data};
 pub use bad::{BadMessage, Why};
 pub use changes::WatchRequest;
+pub use packed::ListingForm;
 pub use peer::{PeerFrame, PeerHello, PeerRefusal, Refusal, SnapshotRequest};
 pub use session::in_messages;
 pub use slices::{GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem};

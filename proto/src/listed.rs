@@ -11,18 +11,19 @@
 
 use crate::bad::{BadMessage, Why};
 use crate::field::{Field, need};
+use crate::packed::{ListingForm, wire_reply};
 use crate::v1::to_mount::{Answered, Listed};
 use baton_core::meta::{Answer, DirEntry, Entry, Fact, Inode, Key, Record, Value};
 use baton_core::session::{Reply, ToMount};
 use baton_core::types::{Cookie, Ino, Object};
 use std::cmp::Reverse;
 
-pub(crate) fn wire_answer(id: u64, reply: Reply, facts: Vec<Fact>) -> Answered {
+pub(crate) fn wire_answer(id: u64, reply: Reply, facts: Vec<Fact>, form: ListingForm) -> Answered {
     let (listed, facts) = match entries_of(&reply) {
         [] => (None, facts),
         entries => shorten(entries, facts),
     };
-    Answered { id, reply: reply.into_wire(), facts: facts.into_wire(), listed }
+    Answered { id, reply: Some(wire_reply(reply, form)), facts: facts.into_wire(), listed }
 }
 
 pub(crate) fn read_answer(wire: Answered) -> Result<ToMount, BadMessage> {
@@ -70,7 +71,7 @@ fn restore(listed: Listed, entries: &[DirEntry], facts: &mut Vec<Fact>) -> Resul
     }
     for at in listed.files {
         let file = entries.get(at as usize).and_then(|entry| plain_file(dir, entry));
-        facts.push(file.ok_or(Why::Order("a position has no entry with attributes").at("files"))?);
+        facts.push(file.ok_or_else(|| Why::Order("a position has no entry with attributes").at("files"))?);
     }
     Ok(())
 }
@@ -155,19 +156,21 @@ mod tests {
         for (max, step) in [1, 10, 2 * FILES].into_iter().flat_map(|max| (1..5).map(move |step| (max, step))) {
             let (reply, facts) = listing(max);
             let facts = Vec::from_iter(facts.into_iter().step_by(step));
-            let Ok(ToMount::Answer { id: 7, reply: came, facts: with }) =
-                read_answer(wire_answer(7, reply.clone(), facts.clone()))
-            else {
-                panic!("the answer is refused");
-            };
-            assert_eq!((came, sorted(with)), (reply, sorted(facts)));
+            for form in [ListingForm::Plain, ListingForm::Packed] {
+                let Ok(ToMount::Answer { id: 7, reply: came, facts: with }) =
+                    read_answer(wire_answer(7, reply.clone(), facts.clone(), form))
+                else {
+                    panic!("the answer is refused");
+                };
+                assert_eq!((&came, sorted(with)), (&reply, sorted(facts.clone())));
+            }
         }
     }
 
     #[test]
     fn the_copies_of_plain_files_add_little_to_a_listing() {
         let (reply, facts) = listing(2 * FILES);
-        let (with, without) = (wire_answer(1, reply.clone(), facts), wire_answer(1, reply, Vec::new()));
+        let [with, without] = [facts, Vec::new()].map(|facts| wire_answer(1, reply.clone(), facts, ListingForm::Plain));
         assert!(with.encoded_len() < without.encoded_len() * 6 / 5, "{} bytes", with.encoded_len());
     }
 
@@ -175,7 +178,7 @@ mod tests {
     fn positions_that_repeat_or_lie_outside_are_refused() {
         for files in [vec![4, 4], vec![10]] {
             let (reply, facts) = listing(10);
-            let mut wire = wire_answer(1, reply, facts);
+            let mut wire = wire_answer(1, reply, facts, ListingForm::Plain);
             wire.listed.as_mut().unwrap().files = files;
             assert!(read_answer(wire).is_err());
         }

@@ -5,6 +5,7 @@ use crate::copies::{read_objects, wire_objects};
 use crate::field::{Field, Message, at_most, messages, need};
 use crate::listed::{read_answer, wire_answer};
 use crate::ops::is_clusters_own;
+use crate::packed::ListingForm;
 use crate::v1::{self, to_mount, to_node};
 use crate::{CLIENT_MAX, FORMAT_OLDEST, FORMAT_VERSION, SPEAKS};
 use baton_core::limits::{COMMANDS_MESSAGE_BYTES, SESSION_WINDOW};
@@ -114,7 +115,15 @@ impl From<ToNode> for v1::ToNode {
             ToNode::Hello { session, client, nonce, link } => {
                 let (wire_version, wire_oldest) = (FORMAT_VERSION, FORMAT_OLDEST);
                 let session = session.into_wire();
-                Is::Hello(to_node::Hello { session, client, nonce, wire_version, wire_oldest, link })
+                Is::Hello(to_node::Hello {
+                    session,
+                    client,
+                    nonce,
+                    wire_version,
+                    wire_oldest,
+                    link,
+                    reads_packed: true,
+                })
             }
             ToNode::Commands(commands) => Is::Commands(wire_commands(commands)),
             ToNode::Ask { id, cred, query, keep: false } => Is::Ask(wire_question(id, cred, query)),
@@ -181,6 +190,13 @@ impl TryFrom<v1::ToNode> for ToNode {
 
 impl From<ToMount> for v1::ToMount {
     fn from(message: ToMount) -> Self {
+        Self::new(message, ListingForm::Plain)
+    }
+}
+
+impl v1::ToMount {
+    /// Converts a message for a mount that reads listings in this form.
+    pub fn new(message: ToMount, form: ListingForm) -> Self {
         use to_mount::Is;
         let is = match message {
             ToMount::Welcome { session, nonce, last, node } => {
@@ -196,7 +212,7 @@ impl From<ToMount> for v1::ToMount {
                 let left = |(number, facts): (u64, _)| to_mount::Left { number, facts: Field::into_wire(facts) };
                 Is::Copies(to_mount::Copies { of: all.into_iter().map(left).collect() })
             }
-            ToMount::Answer { id, reply, facts } => Is::Answer(wire_answer(id, reply, facts)),
+            ToMount::Answer { id, reply, facts } => Is::Answer(wire_answer(id, reply, facts, form)),
             ToMount::Lease { sent, lasts, date, delegates } => {
                 Is::Lease(to_mount::Lease { sent, lasts, date: date.into_wire(), delegates })
             }

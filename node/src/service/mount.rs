@@ -60,6 +60,7 @@ async fn listen(
             // One reason is a message that is too large. If the connection is gone, nobody gets the reason.
             Err(why) => return outgoing.fail(why),
         };
+        outgoing.note_listing_form(&message);
         let bytes = baton_proto::size_of(&message);
         match ToNode::try_from(message) {
             // The state enforces the quota. This refusal only says why there will be no session.

@@ -6,10 +6,10 @@
 
 use baton_core::session::ToMount;
 use baton_core::types::Rights;
-use baton_proto::{size_of, v1};
+use baton_proto::{ListingForm, size_of, v1};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::Stream;
@@ -66,6 +66,8 @@ impl Drop for Counted {
 pub(crate) struct Outgoing {
     queue: mpsc::UnboundedSender<(Message, Counted)>,
     unread: Arc<Unread>,
+    /// The form of listings that the mount's greeting has asked for.
+    form: Arc<OnceLock<ListingForm>>,
 }
 
 /// The receiving end of the queue, from which the transport reads.
@@ -76,14 +78,21 @@ pub(crate) struct Sent {
 pub(crate) fn outgoing(budget: Arc<Budget>) -> (Outgoing, Sent) {
     let (to, queue) = mpsc::unbounded_channel();
     let unread = Arc::new(Unread { bytes: AtomicUsize::new(0), less: Notify::new(), budget });
-    (Outgoing { queue: to, unread }, Sent { queue })
+    (Outgoing { queue: to, unread, form: Arc::default() }, Sent { queue })
 }
 
 impl Outgoing {
+    /// Notes the form of listings that the mount asks for, if this is its first greeting.
+    pub(crate) fn note_listing_form(&self, message: &v1::ToNode) {
+        if let Some(form) = ListingForm::asked_for_in(message) {
+            let _first = self.form.set(form);
+        }
+    }
+
     /// Queues a message. Returns `false` if it was an answer for which the budget has no room.
     pub(crate) fn tell(&self, message: ToMount) -> bool {
         let (is_answer, budget) = (matches!(message, ToMount::Answer { .. }), &self.unread.budget);
-        let message = v1::ToMount::from(message);
+        let message = v1::ToMount::new(message, *self.form.get().unwrap_or(&ListingForm::Plain));
         let bytes = size_of(&message);
         if is_answer && budget.used.load(Ordering::Relaxed) + bytes > budget.max {
             return false;
@@ -128,11 +137,26 @@ impl Stream for Sent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use baton_core::meta::Answer;
+    use baton_core::session::Reply;
+    use baton_proto::v1::to_node::{Hello, Is};
     use tokio_stream::StreamExt;
 
     fn answer() -> ToMount {
-        let reply = baton_core::session::Reply::Done(baton_core::meta::Answer::Target(vec![7; 4 << 10].into()));
+        let reply = Reply::Done(Answer::Target(vec![7; 4 << 10].into()));
         ToMount::Answer { id: 1, reply, facts: Vec::new() }
+    }
+
+    #[test]
+    fn only_a_mount_that_asks_for_packed_listings_gets_them() {
+        let reply = Reply::Done(Answer::Listing { entries: Vec::new(), end: true });
+        let listing = ToMount::Answer { id: 1, reply, facts: Vec::new() };
+        for (reads_packed, form) in [(false, ListingForm::Plain), (true, ListingForm::Packed)] {
+            let (outgoing, mut sent) = outgoing(Budget::of(&Rights::USUAL));
+            outgoing.note_listing_form(&v1::ToNode { is: Some(Is::Hello(Hello { reads_packed, ..Hello::default() })) });
+            outgoing.tell(listing.clone());
+            assert_eq!(sent.queue.try_recv().unwrap().0.unwrap(), v1::ToMount::new(listing.clone(), form));
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use baton_core::protocol::{Batch, Item, encode_batch};
 use baton_core::session::ToNode;
 use baton_core::types::Stamp;
 use baton_proto::keys::{GuestKey, Invitation, Secret};
-use baton_proto::v1;
+use baton_proto::{ListingForm, v1};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -62,8 +62,9 @@ proptest! {
     }
 
     #[test]
-    fn a_nodes_message_damaged(message in common::to_mount(), how in damage()) {
-        every_kind_survives(&damaged(v1::ToMount::from(message).encode_to_vec(), how));
+    fn a_nodes_message_damaged(message in common::to_mount(), listing in common::listing(), how in damage()) {
+        every_kind_survives(&damaged(v1::ToMount::from(message).encode_to_vec(), how.clone()));
+        every_kind_survives(&damaged(v1::ToMount::new(listing, ListingForm::Packed).encode_to_vec(), how));
     }
 
     #[test]

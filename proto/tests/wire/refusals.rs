@@ -200,6 +200,7 @@ fn a_newer_mount_is_told_so() {
             wire_version,
             wire_oldest,
             link: 1,
+            reads_packed: false,
         })),
     };
     assert!(ToNode::try_from(hello(FORMAT_OLDEST, FORMAT_VERSION)).is_ok());

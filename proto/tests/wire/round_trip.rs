@@ -2,7 +2,7 @@
 
 use crate::common::{self, *};
 use baton_core::types::{SessionId, SliceId};
-use baton_proto::{PutSlice, Summed, v1};
+use baton_proto::{ListingForm, PutSlice, Summed, v1};
 use proptest::prelude::*;
 use prost::Message;
 use std::fmt::Debug;
@@ -27,6 +27,12 @@ proptest! {
     #[test]
     fn to_mount(message in common::to_mount()) {
         travels::<v1::ToMount, _>(message);
+    }
+
+    #[test]
+    fn packed_listings(message in listing()) {
+        let bytes = v1::ToMount::new(message.clone(), ListingForm::Packed).encode_to_vec();
+        assert_eq!(v1::ToMount::decode(bytes.as_slice()).unwrap().try_into(), Ok(message));
     }
 
     #[test]

@@ -139,6 +139,14 @@ fn entry() -> impl Strategy<Value = DirEntry> {
     })
 }
 
+/// Generates the answer to a listing. Some entries repeat, so that not all numbers differ between neighbours.
+pub(crate) fn listing() -> impl Strategy<Value = ToMount> {
+    (vec((entry(), 1..3usize), 0..5), any::<(u64, bool)>()).prop_map(|(entries, (id, end))| {
+        let entries = entries.into_iter().flat_map(|(entry, times)| vec![entry; times]).collect();
+        ToMount::Answer { id, reply: Reply::Done(Answer::Listing { entries, end }), facts: Vec::new() }
+    })
+}
+
 fn piece() -> impl Strategy<Value = Piece> {
     let slice = (any_slice_id(), 0..1000u32, nodes(0), 0..4_000_000u64);
     prop_oneof![

@@ -68,11 +68,12 @@ fn a_walk_over_a_slow_link_fetches_its_directories_about_once() {
     sh(writer.dir(), "for dir in $(seq 24); do mkdir $dir; (cd $dir; seq -f file-number-%g 500 | xargs touch); done");
     writer.sync();
     drop(writer);
-    let [fast, slow] = [u32::MAX, 2 * BYTES_A_SECOND].map(|bytes_a_second| {
+    let [fast, slow] = [u32::MAX, BYTES_A_SECOND * 3 / 4].map(|bytes_a_second| {
         let way = Narrow::to(cluster.address(cluster.leader()), bytes_a_second);
         let reader = Mount::start_with(&way.address(), &["-o", "stay"]);
         assert_eq!(sh(reader.dir(), "find . -type f -empty | wc -l"), "12000\n");
         way.carried()
     });
+    assert!(fast < 12_000 * 70, "{fast} bytes: the entries are not packed");
     assert!(slow < 2 * fast, "{slow} bytes over the slow link, and {fast} over the fast one");
 }
