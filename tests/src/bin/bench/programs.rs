@@ -49,8 +49,10 @@ pub(crate) const READING: Script = &[
     ("git status", "git -C $OTHER/clone status"),
     ("git status, again", "git -C $OTHER/clone status"),
     ("3 dd, local disk", "for i in 1 2 3; do dd $LARGE of=$(mktemp -p $INPUT) & done; wait"),
+    ("uncache one of them", "set $INPUT/tmp.*; dd if=$1 iflag=nocache count=0 status=none"),
     ("dd, writing", "dd $LARGE of=large"),
     ("dd, reading", "dd if=$OTHER/large bs=1M status=none"),
+    ("dd from local disk", "set $INPUT/tmp.*; dd if=$1 bs=1M status=none"),
 ];
 
 /// The other mount walks through 20 N files again and again: in directories of 500, and then in a single one.
