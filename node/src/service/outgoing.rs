@@ -93,7 +93,7 @@ impl Outgoing {
     pub(crate) fn tell(&self, message: ToMount) -> bool {
         let (is_answer, budget) = (matches!(message, ToMount::Answer { .. }), &self.unread.budget);
         let message = v1::ToMount::new(message, *self.form.get().unwrap_or(&ListingForm::Plain));
-        let bytes = size_of(&message);
+        let bytes = size_of(&message) + memory_of_lists(&message);
         if is_answer && budget.used.load(Ordering::Relaxed) + bytes > budget.max {
             return false;
         }
@@ -126,6 +126,19 @@ impl Outgoing {
     }
 }
 
+/// Returns the memory of an answer's long lists. Their items take many times more of it than of the wire.
+fn memory_of_lists(message: &v1::ToMount) -> usize {
+    let Some(v1::to_mount::Is::Answer(answered)) = &message.is else { return 0 };
+    let Some(v1::Reply { is: Some(v1::reply::Is::Done(answer)) }) = &answered.reply else { return 0 };
+    let items = match &answer.is {
+        Some(v1::answer::Is::Listing(v1::Listing { packed: Some(packed), .. })) => size_of_val(&*packed.steps),
+        Some(v1::answer::Is::Listing(listing)) => size_of_val(&*listing.entries),
+        Some(v1::answer::Is::Layout(layout)) => size_of_val(&*layout.pieces),
+        _ => 0,
+    };
+    items + size_of_val(&*answered.facts)
+}
+
 impl Stream for Sent {
     type Item = Message;
 
@@ -137,8 +150,9 @@ impl Stream for Sent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use baton_core::meta::Answer;
+    use baton_core::meta::{Answer, DirEntry};
     use baton_core::session::Reply;
+    use baton_core::types::{Cookie, Ino, Kind, Name};
     use baton_proto::v1::to_node::{Hello, Is};
     use tokio_stream::StreamExt;
 
@@ -168,6 +182,17 @@ mod tests {
         assert!(!other.tell(answer()) && other.tell(ToMount::Recall(Vec::new())));
         drop(unread);
         assert!(other.tell(answer()), "a stream that is gone takes nothing of the budget");
+    }
+
+    #[test]
+    fn unread_listings_of_short_names_stay_within_the_budget() {
+        let entry = DirEntry { cookie: Cookie::FIRST, name: Name::first(), ino: Ino(2), kind: Kind::File, attr: None };
+        let reply = Reply::Done(Answer::Listing { entries: vec![entry; 1_000], end: true });
+        let page = ToMount::Answer { id: 1, reply, facts: Vec::new() };
+        let (outgoing, _unread) = outgoing(Budget::of(&Rights { mebibytes: Some(16), ..Rights::USUAL }));
+        let pages = (0..1_000).take_while(|_| outgoing.tell(page.clone())).count();
+        let mebibytes = (pages * 1_000 * std::mem::size_of::<v1::DirEntry>()) >> 20;
+        assert!((4..8).contains(&mebibytes), "{pages} pages take {mebibytes} MiB");
     }
 
     #[tokio::test(flavor = "current_thread")]
