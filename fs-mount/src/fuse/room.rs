@@ -22,9 +22,16 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(super) struct Room {
-    taken: Mutex<usize>,
+    taken: Mutex<Taken>,
     less: Condvar,
     device: OnceLock<OwnedFd>,
+}
+
+#[derive(Default)]
+struct Taken {
+    bytes: usize,
+    /// Whether a thread may wait for room. A notification is a system call, even if none does.
+    is_awaited: bool,
 }
 
 /// The room of one write; dropping it makes the room free again.
@@ -37,14 +44,15 @@ impl Room {
     /// Waits for room. Returns `None` if the kernel has given up the mount, and so no longer waits for an answer.
     pub(super) fn take(self: &Arc<Self>, bytes: usize) -> Option<Permit> {
         let mut taken = self.lock();
-        while *taken + bytes > WAITING_WRITES_BYTES_MAX {
+        while taken.bytes + bytes > WAITING_WRITES_BYTES_MAX {
+            taken.is_awaited = true;
             let waited = unpoisoned(self.less.wait_timeout(taken, LOOK_EVERY));
             taken = waited.0;
             if waited.1.timed_out() && self.is_over() {
                 return None;
             }
         }
-        *taken += bytes;
+        taken.bytes += bytes;
         Some(Permit { room: self.clone(), bytes })
     }
 
@@ -60,14 +68,17 @@ impl Room {
         found && asked[0].revents().is_some_and(|events| events.contains(PollFlags::POLLERR))
     }
 
-    fn lock(&self) -> MutexGuard<'_, usize> {
+    fn lock(&self) -> MutexGuard<'_, Taken> {
         unpoisoned(self.taken.lock())
     }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        *self.room.lock() -= self.bytes;
-        self.room.less.notify_all();
+        let mut taken = self.room.lock();
+        taken.bytes -= self.bytes;
+        if std::mem::take(&mut taken.is_awaited) {
+            self.room.less.notify_all();
+        }
     }
 }
