@@ -61,6 +61,10 @@ impl WeakDigest {
         rest.iter().for_each(|byte| self.add_byte(*byte));
     }
 
+    pub(crate) fn add_numbers(&mut self, numbers: impl IntoIterator<Item = u64>) {
+        numbers.into_iter().for_each(|number| self.add(&number.to_le_bytes()));
+    }
+
     fn add_byte(&mut self, byte: u8) {
         self.word |= u64::from(byte) << (self.len % 8 * 8);
         self.len += 1;

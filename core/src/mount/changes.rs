@@ -5,16 +5,19 @@
 //!            +-- they are worth asking for --------------------------> journal --> Delegate --reply--> again
 //!            +-- else -----------------------------------------------> journal --> command ---reply--> answer
 //! ```
+//! Appends are the most frequent changes, and usually the simplest. So they have a shortcut through the first way, and a
+//! new reason to hold a write back belongs into both.
 
 use super::MountMachine;
-use super::call::{Call, CallId, Done, Running};
+use super::call::{Call, CallId, Done, Running, Thread};
 use super::delegations::{Change, Outcome, Report};
 use super::io::{Durable, Output};
 use super::kernel::{FEW_LEAVING, Keeps};
 use super::layouts::Layouts;
+use super::read_ahead::room;
 use super::under_way::{JOURNAL, LOADING, RENEWAL};
 use crate::meta::Op;
-use crate::meta::ops::GetTerms;
+use crate::meta::ops::{GetTerms, Write, WriteData};
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, Object};
 
@@ -62,7 +65,41 @@ impl MountMachine {
                 None => self.put(id),
             },
         }
-        self.copies.lease.will_be_used(now);
+        self.keep_lease();
+    }
+
+    /// Makes a plain append ahead, with the same effects as [`change`](Self::change). Returns `None` if the call has to
+    /// take that way.
+    pub(super) fn append_ahead(
+        &mut self,
+        id: CallId,
+        cred: &Cred,
+        thread: Option<Thread>,
+        call: &Call,
+    ) -> Option<Done> {
+        let &Call::Write { ino, at, ref data, kill_suid, mapped: false } = call else { return None };
+        if self.journal.is_full() || self.hearing.has_given_up() {
+            return None;
+        }
+        let (now, write) = (self.now, Write { ino, at, data: WriteData::Inline(data.clone()), kill_suid });
+        let (replay, after) = self.delegations.predict_append(write, now)?;
+        let is_decided = true;
+        if !self.with_kernel(|kernel, mount| kernel.lets_change((call, thread), &replay.op, is_decided, ino, mount)) {
+            return None;
+        }
+        let before = self.delegations.records.inode(ino)?;
+        let done = Done::Written { offset: before.size, len: data.len() as u64, attr: after.attr(ino) };
+        self.read_ahead.layouts.written((ino, before.size, data), [before, &after], room(&self.copies));
+        self.delegations.appended(&replay, (ino, after), now);
+        self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay, &[ino], mount));
+        self.journal.record(cred.clone(), replay, std::iter::once(ino), now);
+        self.out.push(Output::Ahead(id));
+        self.keep_lease();
+        Some(done)
+    }
+
+    fn keep_lease(&mut self) {
+        self.copies.lease.will_be_used(self.now);
         self.renew_lease();
     }
 
@@ -110,7 +147,7 @@ impl MountMachine {
         let is_decided = !matches!(outcome, Outcome::Unknown);
         self.with_kernel(|kernel, mount| {
             let Some(running) = mount.programs.calls.get(id) else { return false };
-            held.iter().all(|ino| kernel.lets_change(running, op, is_decided, *ino, mount))
+            held.iter().all(|ino| kernel.lets_change((&running.call, running.thread), op, is_decided, *ino, mount))
         })
     }
 

@@ -254,6 +254,9 @@ impl MountMachine {
         if let Some(outcome) = self.locks.settle(&call).or_else(|| self.settle_sync(&call)) {
             return self.respond(id, outcome, Valid::default());
         }
+        if let Some(written) = self.append_ahead(id, &cred, thread, &call) {
+            return self.respond(id, Ok(written), Valid::default());
+        }
         self.calls.begin(id, Running::new(cred, thread, call, self.now));
         self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));
         self.go_on(id, |_| Next::Run);

@@ -52,6 +52,11 @@ impl Hearing {
         now >= self.last + SILENT_US
     }
 
+    /// Whether new calls fail at once, because the cluster is silent.
+    pub(super) fn has_given_up(&self) -> bool {
+        self.gave_up.is_some()
+    }
+
     /// Whether a call is to fail at once because the cluster is silent. Unlocking is not: a lock that is not given back
     /// stays.
     pub(super) fn is_hopeless(&self, id: CallId, running: &Running) -> bool {

@@ -186,6 +186,14 @@ impl Records {
         self.objects.entry(ino).and_modify(|file| file.appended = appends.then_some(file.inode.content));
     }
 
+    /// Keeps the inode of a file without holes after an append.
+    pub(super) fn keep_appended(&mut self, ino: Ino, after: Inode, now: u64) {
+        self.take_allocation(ino);
+        let Some(file) = self.objects.get_mut(&ino) else { return };
+        file.appended = (file.appended == Some(file.inode.content)).then_some(after.content);
+        (file.inode, file.used) = (after, now);
+    }
+
     /// Follows a change of a file whose ranges were known before.
     fn keep_allocation(&mut self, ino: Ino, changes: &BTreeMap<Key, Option<Value>>) {
         let known = self.take_allocation(ino);

@@ -1,8 +1,10 @@
+use super::write::{Write, WriteAt, WriteData};
 use crate::limits::REPLAYED_WRITE_MAX;
 use crate::meta::delegation::kept_with;
 use crate::meta::digest::WeakDigest;
-use crate::meta::{Answer, Key, Op, Run, Step, Store, Txn, Value};
-use crate::types::{Cred, Errno, Ino, Stamp};
+use crate::meta::value::{S_ISGID, S_ISUID, When};
+use crate::meta::{Answer, Inode, Key, Op, Run, Step, Store, Txn, Value, content};
+use crate::types::{Cred, Errno, Ino, Kind, Stamp};
 use serde::{Deserialize, Serialize};
 
 /// Repeats an operation that a mount has carried out on its [delegated](crate::meta::delegation) objects. A program
@@ -43,7 +45,7 @@ impl Replay {
         let answer = match &*self.op {
             Op::CopyRange(copy) if txn.replays_copy_range => {
                 // The source may have been revoked, and another mount may have changed its bytes.
-                digest.add(&txn.file(copy.from)?.content.0.to_le_bytes());
+                digest.add_numbers([txn.file(copy.from)?.content.0]);
                 copy.replay(txn, cred)?
             }
             op => op.run(txn, cred)?,
@@ -57,24 +59,48 @@ impl Replay {
         }
         Ok((answer, outcome(txn, digest)))
     }
+
+    /// Returns the replay of a write at the end of a file, and the file after it. This is a shortcut of
+    /// [`carry_out`](Self::carry_out) for files with a name, and without holes, privileges or extended attributes.
+    /// `stamp` is called only for such a write.
+    pub(crate) fn of_append(write: Write, file: &Inode, stamp: impl FnOnce() -> Stamp) -> Option<(Replay, Inode)> {
+        let WriteData::Inline(data) = &write.data else { return None };
+        let at = WriteAt::Offset(file.size);
+        let is_append = (write.at == at || write.at == WriteAt::End) && (1..=REPLAYED_WRITE_MAX).contains(&data.len());
+        let is_plain = (file.kind, file.allocated, file.covers, file.xattr_names) == (Kind::File, file.size, 0, 0)
+            && file.mode & (S_ISUID | S_ISGID) == 0
+            && file.nlink > 0;
+        let size = content::end_of(file.size, data.len() as u64).ok().filter(|_| is_append && is_plain)?;
+
+        let (stamp, mut digest) = (stamp(), WeakDigest::default());
+        let mut after = Inode { size, allocated: size, version: file.version.next(), ..file.clone() };
+        after.modified(When { stamp, resets_ctime: false });
+        add_inode(&mut digest, write.ino, &after);
+        let op = Box::new(Write { at, ..write }.into());
+        Some((Replay { op, stamp, made: None, merged: 0, outcome: digest.end() }, after))
+    }
 }
 
-/// Completes a digest with the changed inodes and locks, without the fields that freeing extents changes in the background.
+/// Completes a digest with the changed inodes and locks.
 fn outcome<S: Store + ?Sized>(txn: &Txn<'_, S>, mut digest: WeakDigest) -> u64 {
-    let mut add = |numbers: &[u64]| numbers.iter().for_each(|number| digest.add(&number.to_le_bytes()));
     for change in txn.changes() {
         match change {
-            (Key::Inode(ino), Some(Value::Inode(inode))) => {
-                add(&[ino.0, inode.size, inode.content.0, inode.next_cookie.0]);
-                add(&[inode.mode.into(), inode.uid, inode.gid, inode.nlink].map(u64::from));
-                add(&[inode.atime, inode.mtime, inode.ctime].map(|time| time.as_nanos() as u64));
-            }
+            (Key::Inode(ino), Some(Value::Inode(inode))) => add_inode(&mut digest, *ino, inode),
             (Key::Locks(_), Some(Value::Locks(locks))) => {
-                locks.held.iter().for_each(|lock| add(&[lock.by.owner, lock.start, lock.end, lock.exclusive.into()]));
+                for lock in &locks.held {
+                    digest.add_numbers([lock.by.owner, lock.start, lock.end, lock.exclusive.into()]);
+                }
             }
-            (Key::Locks(ino), None) => add(&[ino.0]),
+            (Key::Locks(ino), None) => digest.add_numbers([ino.0]),
             _ => {}
         }
     }
     digest.end()
+}
+
+/// Adds an inode to a digest, without the fields that freeing extents changes in the background.
+fn add_inode(digest: &mut WeakDigest, ino: Ino, inode: &Inode) {
+    digest.add_numbers([ino.0, inode.size, inode.content.0, inode.next_cookie.0]);
+    digest.add_numbers([inode.mode.into(), inode.uid, inode.gid, inode.nlink].map(u64::from));
+    digest.add_numbers([inode.atime, inode.mtime, inode.ctime].map(|time| time.as_nanos() as u64));
 }

@@ -38,7 +38,7 @@ use super::io::Durable;
 use super::records::Records;
 use crate::limits::{INLINE_WRITE_MAX, RESERVED_AT_ONCE};
 use crate::meta::locks::FileLocks;
-use crate::meta::ops::{Delegate, DelegateLarge, Forward, Replay, Reserve};
+use crate::meta::ops::{Delegate, DelegateLarge, Forward, Replay, Reserve, Write};
 use crate::meta::{Answer, Inode, Key, Memory, Op, Query, Step, Txn, Value, delegation};
 use crate::session::Reply;
 use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Stamp, Version};
@@ -168,19 +168,38 @@ impl Delegations {
         predict::predict(&self.records, by, op, self.lease.next_stamp(now), made, |ino| handles.have(ino))
     }
 
+    /// Returns the replay of a plain append and the file after it, if nothing keeps the mount from making it now.
+    pub(super) fn predict_append(&mut self, write: Write, now: u64) -> Option<(Replay, Inode)> {
+        if self.handover.holds_up_changes(write.ino, now) || self.losses.has(write.ino, Report::Write) {
+            return None;
+        }
+        predict::predict_append(&self.records, write, || self.lease.next_stamp(now))
+    }
+
     fn number_for(&self, op: &Op, now: u64) -> Option<Ino> {
         self.numbers.front().map(|free| Ino(free.start)).filter(|_| makes_an_object(op) && self.may_grow(now))
     }
 
     /// Keeps the records of a change that the mount has made ahead.
     pub(super) fn changed(&mut self, replay: &Replay, records: BTreeMap<Key, Option<Value>>, used: &[Ino], now: u64) {
-        if self.count_in_series(&replay.op, used, now) || matches!(*replay.op, Op::Rmdir(_)) {
-            self.budget.repay();
-        }
+        self.count_ahead(&replay.op, used, now);
         self.use_number(replay.made);
         self.records.keep_predicted(&replay.op, records, now);
         self.has_made(replay.made, now);
-        self.habits.count_ahead(&replay.op, now);
+    }
+
+    /// Keeps the record of a file to which the mount has appended by the shortcut.
+    pub(super) fn appended(&mut self, replay: &Replay, (ino, after): (Ino, Inode), now: u64) {
+        self.count_ahead(&replay.op, &[ino], now);
+        self.records.keep_appended(ino, after, now);
+    }
+
+    fn count_ahead(&mut self, op: &Op, used: &[Ino], now: u64) {
+        self.active_until = now + ACTIVE_US;
+        if self.count_in_series(op, used, now) || matches!(op, Op::Rmdir(_)) {
+            self.budget.repay();
+        }
+        self.habits.count_ahead(op, now);
     }
 
     /// Notes that this mount has made an object, which has no locks yet.

@@ -72,6 +72,16 @@ pub(super) fn predict(
     Outcome::Change(Change { answer, replay, records: changes })
 }
 
+/// Returns the replay of a plain append and the file after it, as [`predict`] would, in a fraction of the time.
+pub(super) fn predict_append(
+    records: &Records,
+    write: Write,
+    stamp: impl FnOnce() -> Stamp,
+) -> Option<(Replay, Inode)> {
+    let file = records.inode(write.ino).filter(|_| !records.is_busy(write.ino))?;
+    Replay::of_append(write, file, stamp).filter(|(replay, after)| !Stamper::is_far_ahead(after.ctime, replay.stamp))
+}
+
 /// Returns an operation with the same effect on the records, if the mount may decide this one.
 fn stand_in(records: &Records, op: &Op) -> Option<Op> {
     match op {
@@ -153,7 +163,7 @@ impl Store for State<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::EXTENTS_AT_ONCE;
+    use crate::limits::{EXTENTS_AT_ONCE, FILE_SIZE_MAX};
     use crate::meta::delegation::{self, kept_with};
     use crate::meta::locks::{FileLocks, LockKind, LockOwner};
     use crate::meta::ops::*;
@@ -223,6 +233,60 @@ mod tests {
                 prop_assert_eq!(records.inode(FILE).map(sizes), Some(sizes(&world.inode(FILE))));
             }
         }
+    }
+
+    /// Returns a plain file, or one that differs from that in a single way.
+    fn any_file() -> impl Strategy<Value = Inode> {
+        let plain = (0..3u64, 0..3i64).prop_map(|(size, age)| {
+            let ctime = Stamp::new(NOW.secs + 1 - age, 0);
+            Inode { size, allocated: size, ctime, ..empty().0.inode(FILE) }
+        });
+        (plain, 0..20).prop_map(|(file, way)| match way {
+            0 => Inode { kind: Kind::Fifo, ..file },
+            1 => Inode { mode: 0o4755, ..file },
+            2 => Inode { mode: 0o2755, ..file },
+            3 => Inode { nlink: 0, ..file },
+            4 => Inode { size: file.size + 1, ..file },
+            5 => Inode { covers: 1, ..file },
+            6 => Inode { xattr_names: 30, ..file },
+            7 => Inode { ctime: Stamp::new(NOW.secs + 100, 0), ..file },
+            8 => Inode { size: FILE_SIZE_MAX - 1, allocated: FILE_SIZE_MAX - 1, ..file },
+            _ => file,
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2_000))]
+        #[test]
+        fn the_shortcut_for_appends_agrees_with_the_operation(
+            file in any_file(),
+            offset in prop::option::of(0..3u64),
+            len in prop::sample::select(vec![0, 1, 2, REPLAYED_WRITE_MAX, REPLAYED_WRITE_MAX + 1]),
+            kill_suid: bool,
+            is_pinned in prop::bool::weighted(0.1),
+        ) {
+            let mut records = Records::default();
+            records.keep([(Key::Inode(FILE), Some(Value::Inode(file)))], 0);
+            records.pinned.extend(is_pinned.then_some(FILE));
+            let (at, data) = (offset.map_or(WriteAt::End, WriteAt::Offset), WriteData::Inline(vec![0; len].into()));
+            let write = Write { ino: FILE, at, data, kill_suid };
+            let Some((replay, after)) = predict_append(&records, write.clone(), || NOW) else { return Ok(()) };
+            let outcome = predict(&records, (None, &Cred::ROOT), &write.into(), NOW, None, |_| false);
+            let Outcome::Change(change) = outcome else { panic!("only the shortcut has made the change") };
+            prop_assert!(replay == change.replay);
+            prop_assert_eq!(change.records.get(&Key::Inode(FILE)), Some(&Some(Value::Inode(after))));
+        }
+    }
+
+    #[test]
+    fn appends_take_the_shortcut_and_leave_a_file_that_can_be_copied_ahead() {
+        let (_, mut records) = two_new_files([]);
+        for at in [WriteAt::Offset(0), WriteAt::End] {
+            let write = Write { ino: FILE, at, data: WriteData::Inline("line".into()), kill_suid: true };
+            let (_, after) = predict_append(&records, write, || NOW).expect("the append is a plain one");
+            records.keep_appended(FILE, after, 0);
+        }
+        assert_eq!(decide(&mut records, COPY), Some(Answer::Copied(8)));
     }
 
     fn set_xattr(name: &str) -> Op {

@@ -8,7 +8,7 @@ use super::own::moves_to;
 use super::{Context, Kernel, Programs};
 use crate::meta::Op;
 use crate::meta::ops::Replay;
-use crate::mount::call::Running;
+use crate::mount::call::{Call, Thread};
 use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::types::{Ino, Object};
@@ -26,7 +26,7 @@ impl Kernel {
     /// Only a change that `is_decided` by the mount is sure to get its reply: any other one may time out.
     pub(crate) fn lets_change(
         &mut self,
-        Running { call, thread, .. }: &Running,
+        (call, thread): (&Call, Option<Thread>),
         op: &Op,
         is_decided: bool,
         ino: Ino,
@@ -48,7 +48,7 @@ impl Kernel {
             return !self.leaving.contains_key(&whole);
         }
         let is_parent = call.changes_names_in(ino);
-        let forgets_by_itself = is_decided && is_parent && self.parents.is_settled_for(ino, *thread);
+        let forgets_by_itself = is_decided && is_parent && self.parents.is_settled_for(ino, thread);
         let mut needs_notice = self.leaving.contains_key(&whole);
         if let Some(known) = mount.copies.cache.get_mut(&whole).map(|held| &mut held.times) {
             if !forgets_by_itself {

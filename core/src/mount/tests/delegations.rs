@@ -280,6 +280,30 @@ fn the_kernel_forgets_an_object_whose_handover_fails() {
 }
 
 #[test]
+fn appends_have_the_kernel_forget_the_old_size_and_wait_for_room_in_the_journal() {
+    const MIB: u64 = 1 << 20;
+    let (mut s, ino) = (Script::making_a_directory(), Ino(DIR.0 + 1));
+    s.directory_comes();
+    let (exclusive, truncate, read, write) = (true, false, true, true);
+    s.call(Call::Create(Create { dir: DIR, name: Name::first(), mode: 0o666, exclusive, truncate, read, write }));
+    let mut append = || {
+        s.out.clear();
+        let data = Bytes::from(vec![0; MIB as usize]);
+        s.call(Call::Write { ino, at: WriteAt::End, data, kill_suid: false, mapped: false });
+        let notifies = s.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(of) if *of == ino));
+        match s.outcomes()[..] {
+            [(_, Ok(Done::Written { offset, len: MIB, ref attr }))] => Some((notifies, offset, attr.size)),
+            [] => None,
+            ref other => panic!("{other:?}"),
+        }
+    };
+    for before in 0..8 {
+        assert_eq!(append(), Some((before == 0, before * MIB, (before + 1) * MIB)));
+    }
+    assert_eq!(append(), None);
+}
+
+#[test]
 fn an_orphan_is_not_freed_before_its_writes_are_applied() {
     let mut s = Script::with_an_orphan();
     assert!(s.writes_ahead());
