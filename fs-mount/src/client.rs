@@ -6,6 +6,9 @@
 //! released.
 
 mod log;
+mod pace;
+
+pub use pace::Pace;
 
 use crate::clock;
 use crate::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, groups_of};
@@ -18,6 +21,7 @@ use baton_core::mount::{
 };
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Errno, Ino, Rights, SessionId, Squash};
+use pace::Wait;
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -46,6 +50,8 @@ struct Waiting {
     what: &'static str,
     span: Span,
     began: Instant,
+    /// Set if the call waits for the cluster, and somebody observes that.
+    wait: Option<Wait>,
     /// Whether a signal to the caller ends the call, because the call may wait for other programs.
     interruptible: bool,
 }
@@ -67,6 +73,7 @@ pub struct Client {
     /// Whether the next tick should come sooner than usual.
     hurry: (Mutex<bool>, Condvar),
     counting: Counting,
+    pace: OnceLock<Arc<Pace>>,
     /// Makes sure that unreadable groups of programs are logged only once.
     groups_unknown: Once,
     /// The callers' supplementary groups, if the callers are not processes of this computer.
@@ -94,6 +101,7 @@ impl Client {
             has_lost: AtomicBool::new(false),
             hurry: (Mutex::new(false), Condvar::new()),
             counting: Counting::default(),
+            pace: OnceLock::new(),
             groups_unknown: Once::new(),
             groups: OnceLock::new(),
             rights: Mutex::new(Rights::USUAL),
@@ -108,6 +116,11 @@ impl Client {
         if self.link.set(link).is_err() {
             tracing::error!("a client was given a second link; the first one stays");
         }
+    }
+
+    /// Has the client report whether its programs work ahead or wait. Call this once.
+    pub fn report_to(&self, pace: Arc<Pace>) {
+        let _already = self.pace.set(pace);
     }
 
     /// Sets the size and the purpose of the cache of names and attributes.
@@ -267,7 +280,7 @@ impl Client {
         let id = CallId(self.next_call.fetch_add(1, Ordering::Relaxed));
         let span = tracing::debug_span!("call", id = id.0, what = call.name(), uid = who.uid);
         let (what, interruptible) = (call.name(), call.waits_for_others());
-        let waiting = Waiting { who, done, what, span, began: Instant::now(), interruptible };
+        let waiting = Waiting { who, done, what, span, began: Instant::now(), wait: None, interruptible };
         {
             let mut calls = self.calls();
             if self.gave_up.load(Ordering::SeqCst) {
@@ -277,6 +290,11 @@ impl Client {
             calls.insert(id, waiting);
         }
         self.drive(Input::Call { id, cred: self.rights().squash.of(&who.cred()), thread: who.thread(), call });
+        if let Some(pace) = self.pace.get().filter(|_| !interruptible)
+            && let Some(waiting) = self.calls().get_mut(&id)
+        {
+            waiting.wait = Some(pace.begin_wait());
+        }
     }
 
     /// Runs a call and waits for its end, for callers with a thread of their own.
@@ -445,7 +463,10 @@ impl Client {
                 }
                 inputs.push_back(Input::Groups { call, groups });
             }
-            Output::Ahead(call) => tracing::trace!(id = call.0, "made ahead of the log"),
+            Output::Ahead(call) => {
+                tracing::trace!(id = call.0, "made ahead of the log");
+                self.pace.get().into_iter().for_each(|pace| pace.made_ahead());
+            }
             Output::Slow(slow) => log::slow(slow),
             Output::LocksBroken { ino } => log::locks_broken(ino),
             Output::Fenced { unsaved, .. } if unsaved.is_empty() && self.leaving.load(Ordering::SeqCst) => {}

@@ -23,7 +23,7 @@ mod prefetched;
 pub mod tree;
 mod watch;
 
-pub use client::{Calls, Client, ClientOptions};
+pub use client::{Calls, Client, ClientOptions, Pace};
 pub use fence::end_session;
 pub use grpc::{GrpcLink, GrpcOptions, Moves};
 pub use link::{Link, OnParts, OnPlaced};

@@ -1,4 +1,5 @@
 mod nodes;
+mod processors;
 
 use super::access::invite_first_guest;
 use super::mount::{DURABLE, fuse_threads, leave, parse_durable, take_away};
@@ -90,6 +91,12 @@ impl Up {
         let mut mounts = Vec::new();
         for mountpoint in &self.mountpoint {
             mounts.push(mount(mountpoint, &address, self.durable.unwrap_or(DURABLE), &handles, &bulk)?);
+        }
+        // The programs of other machines would not be counted.
+        if self.listen.is_none()
+            && let Some(pace) = processors::share(handles.len())
+        {
+            mounts.iter().for_each(|mount| mount.client.report_to(pace.clone()));
         }
         let sockets: Vec<_> =
             handles.iter().map(|node| sockets::of_up(&data, node.id()).display().to_string()).collect();

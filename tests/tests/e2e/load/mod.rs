@@ -5,3 +5,4 @@ mod bench_smoke;
 mod long_steps;
 mod memory;
 mod merging;
+mod processors;
