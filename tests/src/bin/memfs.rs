@@ -27,17 +27,21 @@ const KEPT: Duration = Duration::from_secs(1);
 const GENERATION: Generation = Generation(0);
 const ROOT: u64 = 1;
 
+type Entry = (u64, FileType);
+
 struct Node {
     attr: FileAttr,
     data: Vec<u8>,
-    /// For a directory: its entries. A listing's offset is the position in this order.
-    entries: BTreeMap<OsString, (u64, FileType)>,
+    entries: BTreeMap<OsString, Entry>,
     /// Whether reads of this file may be held.
     is_segment: bool,
 }
 
 struct State {
     nodes: HashMap<u64, Node>,
+    /// For each open directory: its entries when the listing began. Offsets count in this list, which no change shifts.
+    listings: HashMap<u64, Vec<(OsString, Entry)>>,
+    /// The next number of an object or of an open directory.
     next: u64,
 }
 
@@ -50,7 +54,7 @@ type Outcome<T> = Result<T, Errno>;
 
 impl State {
     fn new() -> State {
-        let mut state = State { nodes: HashMap::new(), next: ROOT };
+        let mut state = State { nodes: HashMap::new(), listings: HashMap::new(), next: ROOT };
         state.add(FileType::Directory, 0o755, (0, 0));
         state
     }
@@ -84,7 +88,7 @@ impl State {
         self.nodes.get_mut(&ino.0).ok_or(Errno::ENOENT)
     }
 
-    fn find(&mut self, dir: INodeNo, name: &OsStr) -> Outcome<(u64, FileType)> {
+    fn find(&mut self, dir: INodeNo, name: &OsStr) -> Outcome<Entry> {
         self.node(dir)?.entries.get(name).copied().ok_or(Errno::ENOENT)
     }
 
@@ -124,6 +128,15 @@ impl State {
         self.node(dir)?.entries.remove(name);
         self.node(new_dir)?.entries.insert(new_name.into(), moved);
         Ok(())
+    }
+
+    /// Returns the entries of an open directory from this offset on. A listing begins anew at offset 0.
+    fn list(&mut self, dir: INodeNo, handle: FileHandle, offset: usize) -> Outcome<&[(OsString, Entry)]> {
+        if offset == 0 {
+            let entries = self.node(dir)?.entries.iter().map(|(name, entry)| (name.clone(), *entry)).collect();
+            self.listings.insert(handle.0, entries);
+        }
+        self.listings.get(&handle.0).and_then(|entries| entries.get(offset..)).ok_or(Errno::EINVAL)
     }
 
     fn resize(&mut self, ino: INodeNo, size: u64) -> Outcome<()> {
@@ -354,17 +367,28 @@ impl Filesystem for Memfs {
         reply.ok();
     }
 
-    fn readdir(&self, _request: &Request, ino: INodeNo, _fh: FileHandle, offset: u64, mut reply: ReplyDirectory) {
+    fn opendir(&self, _request: &Request, _ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
         let mut state = self.state();
-        let entries = match state.node(ino) {
-            Ok(node) => &node.entries,
+        reply.opened(FileHandle(state.next), FopenFlags::empty());
+        state.next += 1;
+    }
+
+    fn readdir(&self, _request: &Request, ino: INodeNo, fh: FileHandle, offset: u64, mut reply: ReplyDirectory) {
+        let mut state = self.state();
+        let entries = match state.list(ino, fh, offset as usize) {
+            Ok(entries) => entries,
             Err(errno) => return reply.error(errno),
         };
-        for (at, (name, (ino, kind))) in entries.iter().enumerate().skip(offset as usize) {
-            if reply.add(INodeNo(*ino), at as u64 + 1, *kind, name) {
+        for (next, (name, (ino, kind))) in (offset + 1..).zip(entries) {
+            if reply.add(INodeNo(*ino), next, *kind, name) {
                 break;
             }
         }
+        reply.ok();
+    }
+
+    fn releasedir(&self, _request: &Request, _ino: INodeNo, fh: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
+        self.state().listings.remove(&fh.0);
         reply.ok();
     }
 

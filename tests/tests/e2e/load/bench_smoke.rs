@@ -1,7 +1,7 @@
 //! The benchmark runs to its end, tells the truth about a local file system and cleans up. Its results are not tested.
 
-use baton_tests::harness::{is_root, postgresql};
-use std::fs::Permissions;
+use baton_tests::harness::{Memfs, is_root, postgresql};
+use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
@@ -24,7 +24,7 @@ fn two_local_directories_are_compared_and_left_clean() {
     assert!(columns[0]["workloads"]["stat, other mount"]["rate"].as_f64().unwrap() > 0.0);
     assert!(columns[1]["workloads"]["stat, other mount"].is_null());
     for dir in [one.path(), two.path()] {
-        assert_eq!(std::fs::read_dir(dir).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(dir).unwrap().count(), 0);
     }
 }
 
@@ -45,6 +45,14 @@ fn two_directories_that_are_not_one_tree_are_refused() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let output = bench(&[&format!("x={},{}", one.path().join("none").display(), two.path().display())]);
     assert_eq!(output.status.code(), Some(2));
+}
+
+#[test]
+fn the_control_lists_every_name_while_a_program_removes_them() {
+    let control = Memfs::start(None);
+    (0..2_000).for_each(|number| fs::write(control.dir().join(format!("{number:0100}")), "").unwrap());
+    fs::read_dir(control.dir()).unwrap().for_each(|entry| fs::remove_file(entry.unwrap().path()).unwrap());
+    assert_eq!(fs::read_dir(control.dir()).unwrap().count(), 0);
 }
 
 #[test]
@@ -98,5 +106,5 @@ fn postgresql_is_timed() {
     let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o755)).tempdir().unwrap();
     let output = bench(&["--postgresql", "--with-local", dir.path().to_str().unwrap()]);
     assert!(String::from_utf8_lossy(&output.stdout).contains("pgbench, N commits"), "{output:?}");
-    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
 }
