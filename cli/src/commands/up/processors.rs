@@ -30,7 +30,7 @@ const WEIGHT: f64 = 0.3;
 const BUSY: f64 = 500.0;
 const IDLE: f64 = 100.0;
 /// The share of the time that programs wait, below which the nodes give way, and above which they come back.
-/// Programs that sync or copy shared files stay above both, and `tar` and `git` below.
+/// Programs that sync stay above both, and `tar` and `git` below. A copy of shared files is above both most of the time.
 const WAITS_LITTLE: f64 = 0.1;
 const WAITS_MUCH: f64 = 0.25;
 /// The beginnings of the names of the nodes' threads.
@@ -52,7 +52,7 @@ fn observe(pace: &Pace) {
     loop {
         if trend.is_at_rest() && narrowed.is_none() {
             std::thread::park();
-            // These waits were before the first change.
+            // These waits, and those in the trend, were before the first change.
             pace.take();
             trend = Trend::default();
         }
