@@ -257,7 +257,12 @@ impl MountMachine {
         if let Some(written) = self.append_ahead(id, &cred, thread, &call) {
             return self.respond(id, Ok(written), Valid::default());
         }
-        self.calls.begin(id, Running::new(cred, thread, call, self.now));
+        self.run(id, Running::new(cred, thread, call, self.now));
+    }
+
+    /// Takes a program's call the general way.
+    fn run(&mut self, id: CallId, running: Running) {
+        self.calls.begin(id, running);
         self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));
         self.go_on(id, |_| Next::Run);
     }

@@ -1,5 +1,6 @@
 //! A mount against a node that says what each test wants it to.
 
+mod appends;
 mod bulk;
 mod copies;
 mod delegations;
@@ -93,7 +94,7 @@ impl Script {
     fn call(&mut self, call: Call) -> CallId {
         self.calls += 1;
         let id = CallId(self.calls);
-        self.give(Input::Call { id, cred: Cred { uid: 1, gid: 1, groups: None }, thread: self.thread, call });
+        self.give(Input::Call { id, cred: USER, thread: self.thread, call });
         id
     }
 
@@ -122,6 +123,7 @@ impl Script {
     }
 }
 
+const USER: Cred = Cred { uid: 1, gid: 1, groups: None };
 /// The date on the node's clock. The files of these tests were last changed long before.
 const TODAY: Stamp = Stamp { secs: 1_000, nanos: 0 };
 

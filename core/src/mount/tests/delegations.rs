@@ -9,8 +9,8 @@ use crate::meta::testing::World;
 use crate::meta::{Key, Terms, Value};
 use crate::types::{Cookie, Object};
 
-const DIR: Ino = Ino(100);
-const ORPHAN: Ino = Ino(101);
+pub(super) const DIR: Ino = Ino(100);
+pub(super) const FILE: Ino = Ino(101);
 
 impl Script {
     /// A mount whose first command removes a file, and whose second one reserves numbers.
@@ -82,13 +82,19 @@ impl Script {
         s
     }
 
-    /// A mount with an open file that has no name. The nodes have all five commands.
-    fn with_an_orphan() -> Script {
+    /// A mount that has made a file ahead, and has it open.
+    pub(super) fn with_a_new_file() -> Script {
         let (mut s, name) = (Script::making_a_directory(), Name::first());
         s.directory_comes();
         let (exclusive, truncate, read, write) = (true, false, true, true);
-        s.call(Call::Create(Create { dir: DIR, name: name.clone(), mode: 0o666, exclusive, truncate, read, write }));
-        s.call(Call::Do(Unlink { dir: DIR, name }.into()));
+        s.call(Call::Create(Create { dir: DIR, name, mode: 0o666, exclusive, truncate, read, write }));
+        s
+    }
+
+    /// A mount with an open file that has no name. The nodes have all five commands.
+    fn with_an_orphan() -> Script {
+        let mut s = Script::with_a_new_file();
+        s.call(Call::Do(Unlink { dir: DIR, name: Name::first() }.into()));
         s.wait(100_000);
         (4..=5).for_each(|number| s.done(number));
         s
@@ -112,13 +118,13 @@ impl Script {
     /// Whether a write to the orphan ends at once.
     fn writes_ahead(&mut self) -> bool {
         let data = Bytes::from_static(b"bytes");
-        let write = self.call(Call::Write { ino: ORPHAN, at: WriteAt::End, data, kill_suid: false, mapped: false });
+        let write = self.call(Call::Write { ino: FILE, at: WriteAt::End, data, kill_suid: false, mapped: false });
         self.outcomes().iter().any(|(call, outcome)| *call == write && outcome.is_ok())
     }
 
     fn keeps_orphan(&mut self) -> bool {
-        self.says(ToMount::WhoHolds { round: 1, inos: vec![ORPHAN] });
-        self.told().contains(&ToNode::Holds { round: 1, inos: vec![ORPHAN] })
+        self.says(ToMount::WhoHolds { round: 1, inos: vec![FILE] });
+        self.told().contains(&ToNode::Holds { round: 1, inos: vec![FILE] })
     }
 
     /// Recalls the directory. Returns the number of the message that offers its copy.
@@ -321,7 +327,7 @@ fn an_orphan_is_opened_again_only_while_its_user_has_it_open() {
         let mut s = Script::with_an_orphan();
         s.out.clear();
         s.calls += 1;
-        let (call, open) = (CallId(s.calls), Call::Open { ino: ORPHAN, read: true, write: false, exec: false });
+        let (call, open) = (CallId(s.calls), Call::Open { ino: FILE, read: true, write: false, exec: false });
         s.give(Input::Call { id: call, cred: Cred { uid, gid: 1, groups: None }, thread: None, call: open });
         let question =
             |message| if let ToNode::Ask { id, query: Query::Open(_), .. } = message { Some(id) } else { None };
