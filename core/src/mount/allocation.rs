@@ -10,14 +10,8 @@
 
 use crate::meta::ops::{SetAttr, Write, WriteAt};
 use crate::meta::{Content, Extent, Inode, Key, Op, Value};
-use crate::types::{Ino, Kind, Version};
+use crate::types::{Ino, Version};
 use std::collections::BTreeMap;
-
-/// Whether an object seems to have no holes. Space beyond the end may hide holes of just the same size. The holder's
-/// allocated size is then too large until the nodes report theirs.
-pub(super) fn is_dense(inode: &Inode) -> bool {
-    inode.kind != Kind::File || inode.allocated == inode.size && inode.covers == 0
-}
 
 /// Whether an operation leaves a hole at the end of a file that has none so far.
 pub(super) fn makes_first_hole(op: &Op, file: &Inode) -> bool {
@@ -26,7 +20,7 @@ pub(super) fn makes_first_hole(op: &Op, file: &Inode) -> bool {
         Op::SetAttr(SetAttr { size, .. }) => size,
         _ => None,
     };
-    is_dense(file) && start.is_some_and(|start| start > file.size)
+    file.is_dense() && start.is_some_and(|start| start > file.size)
 }
 
 #[derive(Clone)]

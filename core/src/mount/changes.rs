@@ -78,7 +78,7 @@ impl MountMachine {
         call: &Call,
     ) -> Option<Done> {
         let &Call::Write { ino, at, ref data, kill_suid, mapped: false } = call else { return None };
-        if self.journal.is_full() || self.hearing.has_given_up() {
+        if self.journal.is_full() || self.hearing.had_given_up(self.now) {
             return None;
         }
         let (now, write) = (self.now, Write { ino, at, data: WriteData::Inline(data.clone()), kill_suid });

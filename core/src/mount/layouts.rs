@@ -12,7 +12,6 @@
 //!
 //! Slices move without notice. After a read has missed one, the mount drops all layouts.
 
-use super::allocation::is_dense;
 use crate::limits::INLINE_WRITE_MAX;
 use crate::meta::ops::ReadLayout;
 use crate::meta::{Inode, Layout, Piece, PieceSource};
@@ -64,7 +63,7 @@ impl Layouts {
         room: usize,
     ) {
         // A program that leaves holes jumps about, and the C library reads the block at which each jump ends.
-        let longest = if is_dense(before) && is_dense(after) { INLINE_WRITE_MAX as u64 } else { WINDOW };
+        let longest = if before.is_dense() && after.is_dense() { INLINE_WRITE_MAX as u64 } else { WINDOW };
         if after.size > longest {
             return self.carry_over(ino, offset..offset + data.len() as u64, [before, after]);
         }

@@ -52,16 +52,15 @@ impl Hearing {
         now >= self.last + SILENT_US
     }
 
-    /// Whether new calls fail at once, because the cluster is silent.
-    pub(super) fn has_given_up(&self) -> bool {
-        self.gave_up.is_some()
+    /// Whether the mount had given up on a silent cluster by this time.
+    pub(super) fn had_given_up(&self, by: u64) -> bool {
+        self.gave_up.is_some_and(|at| at <= by)
     }
 
     /// Whether a call is to fail at once because the cluster is silent. Unlocking is not: a lock that is not given back
     /// stays.
     pub(super) fn is_hopeless(&self, id: CallId, running: &Running) -> bool {
-        let is_late = self.gave_up.is_some_and(|at| running.began >= at);
-        is_late && is_a_programs(id) && !matches!(running.call, Call::Unlock { .. })
+        self.had_given_up(running.began) && is_a_programs(id) && !matches!(running.call, Call::Unlock { .. })
     }
 
     /// Whether the mount is to ask a question of its own, because a call has waited for half its time in silence. At

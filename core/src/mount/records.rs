@@ -4,7 +4,7 @@
 //! These records are the truth, and the nodes' state follows them. They have neither the bytes of files nor the values
 //! of extended attributes: the mount finds those in its journal, or at a node.
 
-use super::allocation::{Allocation, is_dense};
+use super::allocation::Allocation;
 use super::xattrs::Xattrs;
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;
@@ -168,7 +168,7 @@ impl Records {
     /// Returns the allocated ranges of a file, if the mount knows them.
     pub(super) fn allocation(&self, ino: Ino) -> Option<Cow<'_, Allocation>> {
         match self.inode(ino)? {
-            file if is_dense(file) => Some(Cow::Owned(Allocation::of_dense(file))),
+            file if file.is_dense() => Some(Cow::Owned(Allocation::of_dense(file))),
             file => self.sparse.get(&ino).filter(|known| known.is_of(file)).map(Cow::Borrowed),
         }
     }
@@ -198,8 +198,8 @@ impl Records {
     fn keep_allocation(&mut self, ino: Ino, changes: &BTreeMap<Key, Option<Value>>) {
         let known = self.take_allocation(ino);
         if let Some(Some(Value::Inode(after))) = changes.get(&Key::Inode(ino))
-            && !is_dense(after)
-            && let Some(mut known) = self.inode(ino).filter(|file| is_dense(file)).map(Allocation::of_dense).or(known)
+            && !after.is_dense()
+            && let Some(mut known) = self.inode(ino).filter(|file| file.is_dense()).map(Allocation::of_dense).or(known)
             && self.ranges + known.count() < RANGES_MAX
         {
             known.follow(changes, after);

@@ -67,9 +67,8 @@ impl Replay {
         let WriteData::Inline(data) = &write.data else { return None };
         let at = WriteAt::Offset(file.size);
         let is_append = (write.at == at || write.at == WriteAt::End) && (1..=REPLAYED_WRITE_MAX).contains(&data.len());
-        let is_plain = (file.kind, file.allocated, file.covers, file.xattr_names) == (Kind::File, file.size, 0, 0)
-            && file.mode & (S_ISUID | S_ISGID) == 0
-            && file.nlink > 0;
+        let has_extras = file.xattr_names > 0 || file.mode & (S_ISUID | S_ISGID) != 0;
+        let is_plain = file.kind == Kind::File && file.is_dense() && file.nlink > 0 && !has_extras;
         let size = content::end_of(file.size, data.len() as u64).ok().filter(|_| is_append && is_plain)?;
 
         let (stamp, mut digest) = (stamp(), WeakDigest::default());

@@ -31,7 +31,6 @@ mod series;
 pub(super) use losses::Report;
 pub(super) use predict::{Change, Outcome};
 
-use super::allocation::is_dense;
 use super::copies::Copies;
 use super::handles::Handles;
 use super::io::Durable;
@@ -156,7 +155,7 @@ impl Delegations {
         let Op::CopyRange(copy) = op else { return false };
         let source = self.known_inode(copy.from, copies);
         self.records.inode(copy.to).is_some_and(|target| target.size == 0)
-            && source.is_some_and(|source| is_dense(source) && source.size <= INLINE_WRITE_MAX as u64)
+            && source.is_some_and(|source| source.is_dense() && source.size <= INLINE_WRITE_MAX as u64)
     }
 
     pub(super) fn predict(&mut self, by: (Option<SessionId>, &Cred), op: &Op, handles: &Handles, now: u64) -> Outcome {
@@ -170,10 +169,10 @@ impl Delegations {
 
     /// Returns the replay of a plain append and the file after it, if nothing keeps the mount from making it now.
     pub(super) fn predict_append(&mut self, write: Write, now: u64) -> Option<(Replay, Inode)> {
-        if self.handover.holds_up_changes(write.ino, now) || self.losses.has(write.ino, Report::Write) {
+        if self.holds_up_changes(write.ino, now) || self.losses.has(write.ino, Report::Write) {
             return None;
         }
-        predict::predict_append(&self.records, write, || self.lease.next_stamp(now))
+        predict::predict_append(self.records.inode(write.ino)?, write, || self.lease.next_stamp(now))
     }
 
     fn number_for(&self, op: &Op, now: u64) -> Option<Ino> {
@@ -190,12 +189,12 @@ impl Delegations {
 
     /// Keeps the record of a file to which the mount has appended by the shortcut.
     pub(super) fn appended(&mut self, replay: &Replay, (ino, after): (Ino, Inode), now: u64) {
+        self.active_until = now + ACTIVE_US;
         self.count_ahead(&replay.op, &[ino], now);
         self.records.keep_appended(ino, after, now);
     }
 
     fn count_ahead(&mut self, op: &Op, used: &[Ino], now: u64) {
-        self.active_until = now + ACTIVE_US;
         if self.count_in_series(op, used, now) || matches!(op, Op::Rmdir(_)) {
             self.budget.repay();
         }

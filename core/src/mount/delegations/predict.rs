@@ -73,12 +73,7 @@ pub(super) fn predict(
 }
 
 /// Returns the replay of a plain append and the file after it, as [`predict`] would, in a fraction of the time.
-pub(super) fn predict_append(
-    records: &Records,
-    write: Write,
-    stamp: impl FnOnce() -> Stamp,
-) -> Option<(Replay, Inode)> {
-    let file = records.inode(write.ino).filter(|_| !records.is_busy(write.ino))?;
+pub(super) fn predict_append(file: &Inode, write: Write, stamp: impl FnOnce() -> Stamp) -> Option<(Replay, Inode)> {
     Replay::of_append(write, file, stamp).filter(|(replay, after)| !Stamper::is_far_ahead(after.ctime, replay.stamp))
 }
 
@@ -263,14 +258,12 @@ mod tests {
             offset in prop::option::of(0..3u64),
             len in prop::sample::select(vec![0, 1, 2, REPLAYED_WRITE_MAX, REPLAYED_WRITE_MAX + 1]),
             kill_suid: bool,
-            is_pinned in prop::bool::weighted(0.1),
         ) {
             let mut records = Records::default();
-            records.keep([(Key::Inode(FILE), Some(Value::Inode(file)))], 0);
-            records.pinned.extend(is_pinned.then_some(FILE));
+            records.keep([(Key::Inode(FILE), Some(Value::Inode(file.clone())))], 0);
             let (at, data) = (offset.map_or(WriteAt::End, WriteAt::Offset), WriteData::Inline(vec![0; len].into()));
             let write = Write { ino: FILE, at, data, kill_suid };
-            let Some((replay, after)) = predict_append(&records, write.clone(), || NOW) else { return Ok(()) };
+            let Some((replay, after)) = predict_append(&file, write.clone(), || NOW) else { return Ok(()) };
             let outcome = predict(&records, (None, &Cred::ROOT), &write.into(), NOW, None, |_| false);
             let Outcome::Change(change) = outcome else { panic!("only the shortcut has made the change") };
             prop_assert!(replay == change.replay);
@@ -283,7 +276,8 @@ mod tests {
         let (_, mut records) = two_new_files([]);
         for at in [WriteAt::Offset(0), WriteAt::End] {
             let write = Write { ino: FILE, at, data: WriteData::Inline("line".into()), kill_suid: true };
-            let (_, after) = predict_append(&records, write, || NOW).expect("the append is a plain one");
+            let (_, after) =
+                predict_append(records.inode(FILE).unwrap(), write, || NOW).expect("the append is a plain one");
             records.keep_appended(FILE, after, 0);
         }
         assert_eq!(decide(&mut records, COPY), Some(Answer::Copied(8)));

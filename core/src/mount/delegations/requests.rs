@@ -16,7 +16,7 @@ use super::habits::sets_attributes_of;
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::ops::{Delegate, DelegateLarge, Write, WriteAt, WriteData};
 use crate::meta::{Entry, Inode, Op};
-use crate::mount::allocation::{is_dense, makes_first_hole};
+use crate::mount::allocation::makes_first_hole;
 use crate::mount::copies::Copies;
 use crate::types::{Ino, Kind};
 use std::cmp::Reverse;
@@ -197,7 +197,7 @@ fn edited_by(op: &Op, used: &[Ino]) -> impl Iterator<Item = Ino> {
 /// Whether an object is worth a delegation to a series that makes this kind of change.
 fn suits_series(op: &Op, object: &Inode) -> bool {
     let only_attributes = sets_attributes_of(op).is_some();
-    object.kind != Kind::Directory && (only_attributes || object.size <= EDITED_SIZE_MAX && is_dense(object))
+    object.kind != Kind::Directory && (only_attributes || object.size <= EDITED_SIZE_MAX && object.is_dense())
 }
 
 fn files_among(entries: &[Entry]) -> impl Iterator<Item = Ino> {
