@@ -10,7 +10,7 @@ use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGO
 use crate::meta::locks::FileLocks;
 use crate::meta::ops::{Write, WriteAt};
 use crate::meta::{Entry, Fault, Inode, Key, Op, Store, Value};
-use crate::types::{Cookie, Ino, Kind, Name, Version};
+use crate::types::{Cookie, HintedMap, Ino, Kind, Name, Version};
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
@@ -24,7 +24,7 @@ const RANGES_MAX: usize = 1 << 18;
 
 #[derive(Default)]
 pub(super) struct Records {
-    objects: BTreeMap<Ino, Box<Delegated>>,
+    objects: HintedMap<Ino, Delegated>,
     /// The files with known holes, and the number of their ranges.
     sparse: BTreeMap<Ino, Allocation>,
     ranges: usize,
@@ -94,7 +94,7 @@ impl Records {
 
     /// Returns the directory with the most names.
     pub(super) fn largest(&self) -> Option<Ino> {
-        self.objects.iter().max_by_key(|(_, object)| object.entries.len()).map(|(ino, _)| *ino)
+        self.objects.range(..).max_by_key(|(_, object)| object.entries.len()).map(|(ino, _)| *ino)
     }
 
     pub(super) fn have_room_for(&self, names: usize) -> bool {
@@ -134,7 +134,7 @@ impl Records {
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (Ino, &Delegated)> {
-        self.objects.iter().map(|(ino, object)| (*ino, &**object))
+        self.objects.unordered().map(|(ino, object)| (*ino, object))
     }
 
     pub(super) fn is_new(&self, ino: Ino) -> bool {
@@ -142,9 +142,7 @@ impl Records {
     }
 
     pub(super) fn was_made(&mut self, ino: Ino) {
-        self.objects
-            .entry(ino)
-            .and_modify(|object| (object.is_new, object.appended) = (true, Some(object.inode.content)));
+        self.change(ino, |object| (object.is_new, object.appended) = (true, Some(object.inode.content)));
     }
 
     /// Returns the size of a new file that has only grown at its end. The nodes have few extents of such a file, and no
@@ -154,7 +152,7 @@ impl Records {
     }
 
     pub(super) fn is_used(&mut self, ino: Ino, now: u64) {
-        self.objects.entry(ino).and_modify(|object| object.used = now);
+        self.change(ino, |object| object.used = now);
     }
 
     /// Notes that a program has looked at an object. That does not keep a large directory here, because readers are
@@ -183,7 +181,7 @@ impl Records {
         };
         self.keep_allocation(ino, &changes);
         self.keep(changes, now);
-        self.objects.entry(ino).and_modify(|file| file.appended = appends.then_some(file.inode.content));
+        self.change(ino, |file| file.appended = appends.then_some(file.inode.content));
     }
 
     /// Keeps the inode of a file without holes after an append.
@@ -214,7 +212,7 @@ impl Records {
 
     /// Notes that the nodes have written to a file.
     pub(super) fn was_written(&mut self, ino: Ino) {
-        self.objects.entry(ino).and_modify(|object| object.xattrs.were_written());
+        self.change(ino, |object| object.xattrs.were_written());
     }
 
     /// Keeps the changes of inodes, names, locks and the lists of extended attributes. An inode comes first.
@@ -227,7 +225,7 @@ impl Records {
                 (Key::Locks(ino), Some(Value::Locks(locks))) => self.keep_locks(ino, locks, now),
                 (Key::Locks(ino), None) => self.keep_locks(ino, FileLocks::default(), now),
                 (Key::XattrNames(ino), Some(Value::XattrNames(names))) => {
-                    self.objects.entry(ino).and_modify(|object| object.xattrs = Xattrs::of(names));
+                    self.change(ino, |object| object.xattrs = Xattrs::of(names));
                 }
                 _ => {}
             }
@@ -242,21 +240,23 @@ impl Records {
             (object.inode, object.used) = (inode, used);
         } else {
             let (is_new, appended, locks, xattrs, entries, listing) = Default::default();
-            self.objects
-                .insert(ino, Box::new(Delegated { inode, used, is_new, appended, locks, xattrs, entries, listing }));
+            self.objects.insert(ino, Delegated { inode, used, is_new, appended, locks, xattrs, entries, listing });
         }
     }
 
     pub(super) fn keep_name(&mut self, dir: Ino, name: Name, entry: Option<Entry>) {
         self.free_some(1);
         let Some(dir) = self.objects.get_mut(&dir) else { return };
-        if let Some(old) = dir.entries.remove(&name) {
+        let old = match entry {
+            Some(entry) => dir.entries.insert(name.clone(), entry),
+            None => dir.entries.remove(&name),
+        };
+        if let Some(old) = old {
             dir.listing.remove(&Reverse(old.cookie));
             self.names -= 1;
         }
         if let Some(entry) = entry {
-            dir.listing.insert(Reverse(entry.cookie), name.clone());
-            dir.entries.insert(name, entry);
+            dir.listing.insert(Reverse(entry.cookie), name);
             self.names += 1;
         }
     }
@@ -269,7 +269,7 @@ impl Records {
 
     /// Notes that a command changes the locks of an object. The nodes decide about them until the next delegation.
     pub(super) fn forget_locks(&mut self, ino: Ino) {
-        self.objects.entry(ino).and_modify(|object| object.locks = None);
+        self.change(ino, |object| object.locks = None);
         self.overtaken.extend(self.pinned.get(&ino));
     }
 
@@ -291,7 +291,7 @@ impl Records {
 
     /// Drops all records. Returns their objects.
     pub(super) fn clear(&mut self) -> Vec<Ino> {
-        let inos = Vec::from_iter(self.objects.keys().copied());
+        let inos = Vec::from_iter(self.objects.range(..).map(|(ino, _)| *ino));
         inos.iter().for_each(|ino| _ = self.remove(*ino));
         *self = Records { room: self.room, ended: std::mem::take(&mut self.ended), ..Records::default() };
         inos
@@ -306,8 +306,14 @@ impl Records {
         self.ended.retain(|names| names.len() > 0);
     }
 
+    fn change(&mut self, ino: Ino, change: impl FnOnce(&mut Delegated)) {
+        if let Some(object) = self.objects.get_mut(&ino) {
+            change(object);
+        }
+    }
+
     fn usable(&self, ino: Ino) -> Option<&Delegated> {
-        self.objects.get(&ino).map(|object| &**object).filter(|_| !self.is_busy(ino))
+        self.objects.get(&ino).filter(|_| !self.is_busy(ino))
     }
 }
 

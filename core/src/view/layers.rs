@@ -9,11 +9,10 @@
 //! ```
 
 use crate::meta::{Key, Value};
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use crate::types::HintedMap;
 use std::sync::Arc;
 
-pub(crate) type Layer = BTreeMap<Key, Option<Value>>;
+pub(crate) type Layer = HintedMap<Key, Option<Value>>;
 
 /// Changes of the state, the oldest layer first. If several layers change the same key, the last change counts.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +25,8 @@ impl Changes {
 
     /// Returns the number of changes, with a long value counted as several.
     pub fn weight(&self) -> usize {
-        self.iter().map(|(_, value)| 1 + value.as_ref().map_or(0, Value::extra_keys)).sum()
+        let changes = self.0.iter().flat_map(|layer| layer.unordered());
+        changes.map(|(_, value)| 1 + value.as_ref().map_or(0, Value::extra_keys)).sum()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -35,7 +35,7 @@ impl Changes {
 
     /// Returns the changes in the order in which they must be applied.
     pub fn iter(&self) -> impl Iterator<Item = (&Key, &Option<Value>)> {
-        self.0.iter().flat_map(|layer| layer.iter())
+        self.0.iter().flat_map(|layer| layer.range(..))
     }
 
     pub(super) fn add(&mut self, layer: Layer) {
@@ -65,7 +65,7 @@ pub(super) fn between<'l>(
     from: &'l Key,
     to: &'l Key,
 ) -> impl Iterator<Item = (&'l Key, &'l Option<Value>)> {
-    let range = |layer: &'l Layer| layer.range::<Key, _>((Bound::Included(from), Bound::Excluded(to))).peekable();
+    let range = |layer: &'l Layer| layer.range(from..to).peekable();
     let mut layers: Vec<_> = layers.map(range).collect();
     layers.retain_mut(|layer| layer.peek().is_some());
     std::iter::from_fn(move || {

@@ -96,7 +96,7 @@ impl View {
 
     fn over(base: Base, storing: Changes, kept: Changes) -> View {
         View {
-            fresh: Layer::new(),
+            fresh: Layer::default(),
             kept,
             storing,
             extra_to_store: 0,
@@ -109,16 +109,14 @@ impl View {
         }
     }
 
-    pub(crate) fn absorb(&mut self, changes: Layer) {
-        if let Some(unlinked) = &mut self.just_unlinked {
-            let orphans = changes.range(Key::Orphan(Ino(0))..=Key::Orphan(Ino(u64::MAX)));
-            unlinked.extend(orphans.filter_map(|change| match change {
-                (Key::Orphan(ino), Some(_)) => Some(*ino),
-                _ => None,
-            }));
+    pub(crate) fn absorb(&mut self, changes: impl IntoIterator<Item = (Key, Option<Value>)>) {
+        for (key, value) in changes {
+            if let (Key::Orphan(ino), Some(_), Some(unlinked)) = (&key, &value, &mut self.just_unlinked) {
+                unlinked.insert(*ino);
+            }
+            self.extra_to_store += value.as_ref().map_or(0, Value::extra_keys);
+            self.fresh.insert(key, value);
         }
-        self.extra_to_store += changes.values().flatten().map(Value::extra_keys).sum::<usize>();
-        self.fresh.extend(changes);
     }
 
     /// Starts or stops remembering the objects that have just lost their last name.
@@ -269,7 +267,7 @@ mod tests {
     fn a_long_extent_counts_as_several_changes_until_it_is_stored() {
         let mut view = empty();
         let extent = Extent { start: 0, content: Content::Inline(vec![1; 3 * 4096].into()) };
-        view.absorb(Layer::from([(Key::Extent(Ino(2), 3 * 4096), Some(Value::Extent(extent)))]));
+        view.absorb([(Key::Extent(Ino(2), 3 * 4096), Some(Value::Extent(extent)))]);
         assert_eq!((view.to_store(), view.waiting()), (3, 3));
         view.store();
         assert_eq!((view.to_store(), view.waiting(), view.storing().weight()), (0, 3, 3));
@@ -285,7 +283,7 @@ mod tests {
             for event in events {
                 match event {
                     Event::Apply(changes) => {
-                        let changes: Layer = changes.into_iter().map(|(k, v)| (key(k), v.map(Value::Version))).collect();
+                        let changes: BTreeMap<_, _> = changes.into_iter().map(|(k, v)| (key(k), v.map(Value::Version))).collect();
                         now.apply(changes.clone());
                         view.absorb(changes);
                     }
@@ -327,7 +325,7 @@ mod tests {
         let mut layers = Vec::new();
         for number in 0..3 {
             view.put(key(number), Value::Version(1));
-            let at: *const Value = view.fresh[&key(number)].as_ref().unwrap();
+            let at: *const Value = view.fresh.get(&key(number)).unwrap().as_ref().unwrap();
             layers.push(at);
             let frozen = view.freeze(number).unwrap();
             let kept = frozen.view.kept.iter().map(|(_, value)| std::ptr::from_ref(value.as_ref().unwrap()));

@@ -6,19 +6,18 @@ use super::listed::{Listed, Place};
 use super::page::Rest;
 use crate::limits::FORGOTTEN_AT_ONCE;
 use crate::meta::{Entry, Fact, Inode, Key, Record, Value};
-use crate::types::{Cookie, Ino, Name, Object};
+use crate::types::{Cookie, HintedMap, Ino, Name, Object, Remains};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, btree_map};
 use std::ops::Range;
 
 #[derive(Default)]
 pub(crate) struct Cache {
-    held: BTreeMap<Object, Held>,
+    held: HintedMap<Object, Held>,
     /// The memory that `held` takes.
     bytes: usize,
     listed: Listed,
     /// Copies that have ended. They are freed in steps, because the kernel's pages cannot wait for that.
-    ended: btree_map::IntoIter<Object, Held>,
+    ended: Remains<Object, Held>,
 }
 
 type Named<'c> = (&'c Name, &'c Entry);
@@ -181,7 +180,7 @@ impl Cache {
 
     /// Returns the ordinary copies that the kernel knows nothing of.
     pub(super) fn idle_copies(&self, now: u64) -> impl Iterator<Item = (&Object, &Held)> {
-        self.held.iter().filter(move |(_, held)| held.times.are_over(now))
+        self.held.unordered().filter(move |(_, held)| held.times.are_over(now))
     }
 
     /// Returns the listed files that the kernel knows nothing of. The whole of a file stands for its three copies.
@@ -250,7 +249,8 @@ impl Cache {
     }
 
     fn single_out(&mut self, object: &Object) {
-        for (object, held) in self.listed.single_out(object).into_iter().flatten() {
+        let Some(copies) = self.listed.single_out(object) else { return };
+        for (object, held) in copies {
             self.bytes += held.weight(&object);
             self.held.insert(object, held);
         }
@@ -258,7 +258,7 @@ impl Cache {
 
     /// Keeps a node's fact, as far as it is about objects that are wanted. `room` bounds the bytes of one listing.
     pub(super) fn take(&mut self, fact: Fact, is_wanted: impl Fn(&Object) -> bool, room: usize, times: Times) {
-        self.ended.next();
+        self.ended.free(1);
         self.listed.free_ended(1);
         if let (Object::Entry(dir, name), Record::File(entry, inode)) = (&fact.object, &fact.record)
             && fact.objects().all(|object| is_wanted(&object) && !self.held.contains_key(&object))
@@ -275,8 +275,8 @@ impl Cache {
     /// Adds a record to the copy of an object. `new` makes the copy if there is none yet.
     pub(super) fn keep(&mut self, object: Object, record: Option<Record>, new: fn(u64) -> Held, room: usize, now: u64) {
         self.single_out(&object);
-        let held = self.held.entry(object.clone()).and_modify(|held| self.bytes -= held.weight(&object));
-        let held = held.or_insert_with(|| new(now));
+        let (held, is_new) = self.held.get_or_insert(&object, || new(now));
+        self.bytes -= if is_new { 0 } else { held.weight(&object) };
         held.times.used = now;
         record.into_iter().for_each(|record| held.keep(record, room));
         self.bytes += held.weight(&object);
@@ -285,7 +285,7 @@ impl Cache {
     pub(super) fn clear(&mut self) {
         let held = std::mem::take(&mut self.held);
         if held.len() > self.ended.len() {
-            self.ended = held.into_iter();
+            self.ended = held.into_remains();
         }
         self.bytes = 0;
         self.listed.clear();
@@ -293,7 +293,7 @@ impl Cache {
 
     /// Frees some of the copies that have ended.
     pub(crate) fn free_ended(&mut self) {
-        self.ended.nth(FORGOTTEN_AT_ONCE);
+        self.ended.free(FORGOTTEN_AT_ONCE);
         self.listed.free_ended(FORGOTTEN_AT_ONCE);
     }
 }

@@ -142,7 +142,7 @@ impl Held {
         }
     }
 
-    /// Returns the memory that the copy of this object takes. The nodes of a B-tree are two thirds full.
+    /// Returns the memory that the copy of this object takes. The map's index adds about half of the slot.
     pub(super) fn weight(&self, object: &Object) -> usize {
         let name = if let Object::Entry(_, name) = object { name.heap_bytes() } else { 0 };
         size_of::<(Object, Held)>() * 3 / 2 + name + self.bytes
