@@ -22,7 +22,7 @@ use baton_core::mount::{
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Errno, Ino, Rights, SessionId, Squash};
 use pace::Wait;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, OnceLock, Weak};
@@ -59,7 +59,7 @@ struct Waiting {
 pub struct Client {
     machine: Mutex<MountMachine>,
     link: OnceLock<Arc<dyn Link>>,
-    calls: Mutex<HashMap<CallId, Waiting>>,
+    calls: Mutex<BTreeMap<CallId, Waiting>>,
     next_call: AtomicU64,
     /// The moment when the client was started. The machine's times count from it.
     started: Duration,
@@ -244,7 +244,7 @@ impl Client {
         }
     }
 
-    fn calls(&self) -> MutexGuard<'_, HashMap<CallId, Waiting>> {
+    fn calls(&self) -> MutexGuard<'_, BTreeMap<CallId, Waiting>> {
         unpoisoned(self.calls.lock())
     }
 

@@ -62,7 +62,11 @@ impl WeakDigest {
     }
 
     pub(crate) fn add_numbers(&mut self, numbers: impl IntoIterator<Item = u64>) {
-        numbers.into_iter().for_each(|number| self.add(&number.to_le_bytes()));
+        debug_assert!(self.len.is_multiple_of(8), "numbers begin at a whole word");
+        for number in numbers {
+            self.add_word(number);
+            self.len += 8;
+        }
     }
 
     fn add_byte(&mut self, byte: u8) {
@@ -103,6 +107,13 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn numbers_have_the_digest_of_their_bytes(numbers: Vec<u64>) {
+            let (mut digest, bytes) = (WeakDigest::default(), Vec::from_iter(numbers.iter().flat_map(|one| one.to_le_bytes())));
+            digest.add_numbers(numbers);
+            prop_assert_eq!(digest.end(), of(&[&bytes])[0]);
+        }
+
         #[test]
         fn the_boundaries_of_the_parts_do_not_matter(bytes: Vec<u8>, at: Vec<prop::sample::Index>) {
             let mut cuts: Vec<usize> = at.iter().map(|at| at.index(bytes.len() + 1)).collect();

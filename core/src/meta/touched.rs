@@ -6,24 +6,26 @@
 
 use super::{Fault, Key, Op, Store, Value};
 use crate::types::{Ino, Name, Object};
+use arrayvec::ArrayVec;
 use std::collections::BTreeMap;
 
 impl Op {
     /// Returns the names that the operation may create, remove or point to another object.
-    pub fn names(&self) -> Vec<(Ino, &Name)> {
-        match self {
-            Op::Create(op) => vec![(op.dir, &op.name)],
-            Op::CreateWhole(op) => vec![(op.dir, &op.name)],
-            Op::Mknod(op) => vec![(op.dir, &op.name)],
-            Op::Mkdir(op) => vec![(op.dir, &op.name)],
-            Op::Symlink(op) => vec![(op.dir, &op.name)],
-            Op::Link(op) => vec![(op.dir, &op.name)],
-            Op::Unlink(op) => vec![(op.dir, &op.name)],
-            Op::Rmdir(op) => vec![(op.dir, &op.name)],
-            Op::Rename(op) => vec![(op.dir, &op.name), (op.new_dir, &op.new_name)],
-            Op::Forward(forward) => forward.op.names(),
-            _ => Vec::new(),
-        }
+    pub fn names(&self) -> ArrayVec<(Ino, &Name), 2> {
+        let only = match self {
+            Op::Create(op) => (op.dir, &op.name),
+            Op::CreateWhole(op) => (op.dir, &op.name),
+            Op::Mknod(op) => (op.dir, &op.name),
+            Op::Mkdir(op) => (op.dir, &op.name),
+            Op::Symlink(op) => (op.dir, &op.name),
+            Op::Link(op) => (op.dir, &op.name),
+            Op::Unlink(op) => (op.dir, &op.name),
+            Op::Rmdir(op) => (op.dir, &op.name),
+            Op::Rename(op) => return [(op.dir, &op.name), (op.new_dir, &op.new_name)].into(),
+            Op::Forward(forward) => return forward.op.names(),
+            _ => return ArrayVec::new(),
+        };
+        ArrayVec::from_iter([only])
     }
 
     /// Returns the objects that the operation may change and that somebody can have a copy of, except those that it

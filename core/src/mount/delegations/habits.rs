@@ -96,7 +96,9 @@ impl Habits {
     fn count_serving(&mut self, op: &Op, served: usize, now: u64) {
         self.sweep.count(op, now);
         let mut names = op.names();
-        names.dedup_by_key(|(dir, _)| *dir);
+        if matches!(names[..], [(from, _), (to, _)] if from == to) {
+            names.pop();
+        }
         for ino in names.into_iter().map(|(dir, _)| dir).chain(op.changes_bytes_of()) {
             let Some(habit) = self.of.get_mut(&ino) else { continue };
             habit.streak += 1;

@@ -21,6 +21,7 @@ use crate::mount::copies::{Copies, Held, Origin};
 use crate::mount::io::Output;
 use crate::mount::session::Sent;
 use crate::types::{Ino, Object};
+use arrayvec::ArrayVec;
 use std::collections::BTreeSet;
 
 /// Returns the objects that a command changes as a whole, as far as they are known here. The flag says whether the
@@ -124,7 +125,7 @@ impl Kernel {
         {
             rights.forget_records();
         }
-        let names: Vec<Object> = names_of(op).collect();
+        let names: ArrayVec<Object, 2> = names_of(op).collect();
         let until = names.iter().filter_map(|name| self.known_until(name, mount.copies)).max();
         let Some(until) = until else { return };
         let found = Vec::from_iter(names.iter().flat_map(|name| self.unrecorded.found_by(name, mount.copies)));

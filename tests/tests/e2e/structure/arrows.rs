@@ -58,7 +58,17 @@ fn crates_know_only_those_before_them() {
 
 #[test]
 fn the_core_depends_on_nothing_impure() {
-    let pure = BTreeSet::from(["bytes", "postcard", "raft", "rustc-hash", "serde", "siphasher", "slog", "thiserror"]);
+    let pure = BTreeSet::from([
+        "arrayvec",
+        "bytes",
+        "postcard",
+        "raft",
+        "rustc-hash",
+        "serde",
+        "siphasher",
+        "slog",
+        "thiserror",
+    ]);
     for dependency in dependencies("core") {
         assert!(pure.contains(dependency.as_str()), "is {dependency} pure? then name it here");
     }
