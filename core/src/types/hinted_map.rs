@@ -60,6 +60,14 @@ impl<K: Ord + Hash + Clone, V> HintedMap<K, V> {
         Some(&mut self.slots[slot].1)
     }
 
+    /// Returns the pair in the slot after this key's. That pair was inserted next, unless a removal has moved one of them.
+    pub(crate) fn next_to(&self, key: &K) -> Option<(&K, &V)> {
+        let slot = Some(self.find(key)? + 1).filter(|slot| (*slot as usize) < self.len())?;
+        let (key, value) = &self.slots[slot];
+        self.hints[hint_of(key)].store(slot, Relaxed);
+        Some((key, value))
+    }
+
     /// Sets the value of a key, and returns the one before.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.claim(&key) {
@@ -213,6 +221,13 @@ mod tests {
             }
             prop_assert!(BTreeMap::from_iter(map.unordered()).into_iter().eq(&model));
         }
+    }
+
+    #[test]
+    fn pairs_follow_each_other_as_they_were_inserted() {
+        let mut map = HintedMap::default();
+        [7, 2, 5].into_iter().for_each(|key| _ = map.insert(key, ()));
+        assert_eq!([7, 2, 5, 9].map(|key| map.next_to(&key).map(|(next, _)| *next)), [Some(2), Some(5), None, None]);
     }
 
     #[test]

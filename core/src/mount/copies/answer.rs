@@ -2,9 +2,7 @@
 
 use super::cache::Cache;
 use crate::meta::ops::{Lookup, LookupName, ReadDir};
-use crate::meta::{
-    Answer, DirEntry, Entry, Fault, Inode, Key, Memory, Query, Run, Step, Stop, Store, Txn, Value, object_of,
-};
+use crate::meta::{Answer, DirEntry, Fault, Inode, Key, Memory, Query, Run, Step, Stop, Store, Txn, Value, object_of};
 use crate::mount::records::Records;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, Kind, Name, Object, Stamp};
@@ -62,18 +60,16 @@ pub(super) fn answer(cache: &Cache, own: &Records, cred: &Cred, query: &Query) -
 /// and value several times.
 fn copied_page(cache: &Cache, own: &Records, query: &Query) -> Option<Reply> {
     let Query::ReadDir(list @ ReadDir { attrs: true, .. }) = query else { return None };
-    let inode = |ino| cache.inode(ino).filter(|_| !own.holds(ino));
-    inode(list.ino).filter(|dir| dir.kind == Kind::Directory && dir.parent != Ino::NOWHERE)?;
+    cache
+        .inode(list.ino)
+        .filter(|dir| !own.holds(list.ino) && dir.kind == Kind::Directory && dir.parent != Ino::NOWHERE)?;
     let (max, (from, _)) = (list.page_len(), list.range());
     let rest = cache.listing_from(&from).find(|rest| rest.is_last || rest.len() > max)?;
     let mut entries = Vec::with_capacity(rest.len().min(max));
     for (cookie, name) in rest.names().take(max) {
-        let &Entry { ino, kind, .. } = cache.entry(list.ino, name)?;
-        entries.push(DirEntry { cookie, name: name.clone(), ino, kind, attr: None });
-    }
-    // In a loop of their own, the cache misses of several files overlap.
-    for entry in &mut entries {
-        entry.attr = Some(inode(entry.ino)?.attr(entry.ino));
+        let before = entries.last().map(|entry: &DirEntry| entry.ino);
+        let (ino, file) = cache.named(list.ino, name, before).filter(|(ino, _)| !own.holds(*ino))?;
+        entries.push(DirEntry { cookie, name: name.clone(), ino, kind: file.kind, attr: Some(file.attr(ino)) });
     }
     Some(Reply::Done(Answer::Listing { entries, end: rest.len() <= max }))
 }

@@ -86,6 +86,13 @@ impl Cache {
         self.listed.inode(ino).or_else(|| self.held.get(&Object::Whole(ino))?.inode())
     }
 
+    /// Returns the object that a name stands for, and its inode. That needs no search if the name followed `before` in
+    /// the listing that brought them.
+    pub(super) fn named(&self, dir: Ino, name: &Name, before: Option<Ino>) -> Option<(Ino, &Inode)> {
+        let search = || self.entry(dir, name).and_then(|entry| Some((entry.ino, self.inode(entry.ino)?)));
+        before.and_then(|before| self.listed.next_to(before, dir, name)).or_else(search)
+    }
+
     /// Returns the known inodes with these numbers.
     pub(crate) fn inodes(&self, inos: Range<Ino>) -> impl Iterator<Item = (Ino, &Inode)> {
         let copies = self.held.range(Object::Whole(inos.start)..Object::Whole(inos.end));
@@ -94,9 +101,10 @@ impl Cache {
 
     /// Returns the objects of a file or directory of which there are copies, without the names of listed files.
     pub(crate) fn objects_of(&self, ino: Ino) -> impl Iterator<Item = Object> {
-        let held = Object::all_of(ino).into_iter().flat_map(|all| self.held.range(all));
+        let [whole, rights, names] = Object::all_of(ino);
+        let held = [whole.start, rights.start].into_iter().filter(|object| self.held.contains_key(object));
         let file = self.listed.objects(ino).filter(move |object| object.ino() == ino);
-        held.map(|(object, _)| object.clone()).chain(file)
+        held.chain(self.held.range(names).map(|(object, _)| object.clone())).chain(file)
     }
 
     /// Returns the known entries of a directory.

@@ -10,7 +10,7 @@
 
 use super::held::{Held, Times};
 use crate::meta::{Entry, Inode, Key, Record, Value};
-use crate::types::{Ino, Name, Object};
+use crate::types::{HintedMap, Ino, Name, Object, Remains};
 use std::cmp::max_by_key;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Range;
@@ -19,12 +19,12 @@ pub(super) type Place = (Ino, Name);
 
 #[derive(Default)]
 pub(super) struct Listed {
-    files: BTreeMap<Ino, Box<File>>,
+    files: HintedMap<Ino, File>,
     names: BTreeMap<Place, Entry>,
     /// The memory that both maps take.
     pub(super) bytes: usize,
     /// Files whose copies have ended. They are freed in steps.
-    ended: (btree_map::IntoIter<Ino, Box<File>>, btree_map::IntoIter<Place, Entry>),
+    ended: (Remains<Ino, File>, btree_map::IntoIter<Place, Entry>),
 }
 
 struct File {
@@ -37,7 +37,7 @@ struct File {
 impl File {
     /// Returns the memory for the file. The nodes of a B-tree that grows at one end are half full.
     fn weight(&self) -> usize {
-        let in_maps = 2 * (size_of::<(Ino, Box<File>)>() + size_of::<(Place, Entry)>());
+        let in_maps = 2 * (size_of::<(Ino, u32)>() + size_of::<(Place, Entry)>());
         size_of::<File>() + in_maps + self.place.1.heap_bytes() + self.inode.target.len()
     }
 
@@ -63,18 +63,23 @@ impl Listed {
     /// Adds a file, or notes that it is used. Returns `false` if the file is here under another name, or the name for
     /// another file.
     pub(super) fn add(&mut self, place: Place, entry: Entry, inode: &Inode, times: Times) -> bool {
-        match (self.files.entry(entry.ino), self.names.entry(place.clone())) {
-            (btree_map::Entry::Vacant(file), btree_map::Entry::Vacant(name)) => {
-                name.insert(entry);
-                let new = File { place, inode: inode.clone(), name: times, whole: times };
-                self.bytes += file.insert(Box::new(new)).weight();
-            }
-            (btree_map::Entry::Occupied(mut file), _) if file.get().place == place && file.get().inode == *inode => {
-                file.get_mut().whole.used = times.used;
-            }
-            _ => return false,
+        let btree_map::Entry::Vacant(name) = self.names.entry(place.clone()) else {
+            let same = self.files.get_mut(&entry.ino).filter(|file| file.place == place && file.inode == *inode);
+            return same.map(|file| file.whole.used = times.used).is_some();
+        };
+        let new = || File { place, inode: inode.clone(), name: times, whole: times };
+        let (file, is_new) = self.files.get_or_insert(&entry.ino, new);
+        if is_new {
+            name.insert(entry);
+            self.bytes += file.weight();
         }
-        true
+        is_new
+    }
+
+    /// Returns the file with this name, if it came right after that file.
+    pub(super) fn next_to(&self, before: Ino, dir: Ino, name: &Name) -> Option<(Ino, &Inode)> {
+        let (ino, file) = self.files.next_to(&before)?;
+        ((file.place.0, &file.place.1) == (dir, name)).then_some((*ino, &file.inode))
     }
 
     pub(super) fn entry(&self, dir: Ino, name: &Name) -> Option<&Entry> {
@@ -144,7 +149,7 @@ impl Listed {
         self.take(ino).map(|(file, entry)| (file.objects(ino), entry))
     }
 
-    fn take(&mut self, ino: Ino) -> Option<(Box<File>, Entry)> {
+    fn take(&mut self, ino: Ino) -> Option<(File, Entry)> {
         let file = self.files.remove(&ino)?;
         self.bytes -= file.weight();
         let entry = self.names.remove(&file.place)?;
@@ -153,7 +158,8 @@ impl Listed {
 
     /// Returns the files that the kernel knows nothing of, each with the times of its last use.
     pub(super) fn idle(&self, now: u64) -> impl Iterator<Item = (Ino, &Times)> {
-        let unknown = self.files.iter().filter(move |(_, file)| file.name.are_over(now) && file.whole.are_over(now));
+        let unknown =
+            self.files.unordered().filter(move |(_, file)| file.name.are_over(now) && file.whole.are_over(now));
         unknown.map(|(ino, file)| (*ino, file.latest()))
     }
 
@@ -167,12 +173,12 @@ impl Listed {
 
     pub(super) fn clear(&mut self) {
         let Listed { files, names, ended, .. } = std::mem::take(self);
-        self.ended = if files.len() > ended.0.len() { (files.into_iter(), names.into_iter()) } else { ended };
+        self.ended = if files.len() > ended.0.len() { (files.into_remains(), names.into_iter()) } else { ended };
     }
 
     /// Frees this many of the files whose copies have ended.
     pub(super) fn free_ended(&mut self, files: usize) {
-        self.ended.0.by_ref().take(files).for_each(drop);
+        self.ended.0.free(files);
         self.ended.1.by_ref().take(files).for_each(drop);
     }
 }
