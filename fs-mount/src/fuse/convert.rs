@@ -111,11 +111,12 @@ pub(super) fn no_object() -> FileAttr {
 /// Converts a time for fuser. A time that `SystemTime` cannot express becomes the start of 1970.
 fn system_time(stamp: Stamp) -> SystemTime {
     let seconds = Duration::from_secs(stamp.secs.unsigned_abs());
-    let whole = match stamp.secs {
-        0.. => UNIX_EPOCH.checked_add(seconds),
-        _ => UNIX_EPOCH.checked_sub(seconds),
+    let nanos = Duration::from_nanos(stamp.nanos.into());
+    let time = match stamp.secs {
+        0.. => UNIX_EPOCH.checked_add(seconds + nanos),
+        _ => UNIX_EPOCH.checked_sub(seconds).and_then(|whole| whole.checked_add(nanos)),
     };
-    whole.and_then(|t| t.checked_add(Duration::from_nanos(stamp.nanos.into()))).unwrap_or(UNIX_EPOCH)
+    time.unwrap_or(UNIX_EPOCH)
 }
 
 /// Converts a time that the kernel wants to set.
