@@ -258,9 +258,10 @@ fn counts(file: &Path, stop: &AtomicBool) -> u64 {
     counted
 }
 
-/// The counter keeps its size, so git notices its change only by its times.
+/// The counter keeps its size, so git notices its change only by its times. Old files go, because git looks at
+/// each file, and the time limit of a commit is to find hangs.
 const GIT: &str = "set -e; n=$(($(cat n) + 1)); for i in 1 2 3; do echo $n $i > f$i-$n; done; echo $n > n; \
-                   git add -A; git -c gc.auto=0 commit -qm $n; \
+                   rm -f f?-$((n - 100)); git add -A; git -c gc.auto=0 commit -qm $n; \
                    test $(git show HEAD:n) = $n || { git ls-files --debug n; cat n; stat n .git/index; false; }";
 const SQLITE: &str = "sqlite3 -cmd '.timeout 60000' t.db 'insert into t values(1)'";
 
