@@ -105,6 +105,8 @@ pub enum Planted {
     KeptUnlisted,
     /// A recall misses the copies of files that came with a listing of the mount's own directory.
     LentToHolderUnrecalled,
+    /// A read does not send the notice about an append that the mount has put off.
+    PutOffNoticeLost,
 }
 
 impl Planted {
@@ -148,7 +150,7 @@ impl Planted {
     ];
 
     /// The mistakes that need a plan with mounts that work ahead.
-    pub const AHEAD: [Planted; 14] = [
+    pub const AHEAD: [Planted; 15] = [
         Planted::ReturnOvertakes,
         Planted::ReaderIgnoresHolder,
         Planted::LeaderForgetsHolders,
@@ -163,6 +165,7 @@ impl Planted {
         Planted::MadeAttributesKept,
         Planted::KeptUnlisted,
         Planted::LentToHolderUnrecalled,
+        Planted::PutOffNoticeLost,
     ];
 
     pub fn name(self) -> &'static str {
@@ -216,6 +219,7 @@ impl Planted {
             Planted::MadeNameKept => "made-name-kept",
             Planted::MadeAttributesKept => "made-attributes-kept",
             Planted::KeptUnlisted => "kept-unlisted",
+            Planted::PutOffNoticeLost => "put-off-notice-lost",
             Planted::LentToHolderUnrecalled => "lent-to-holder-unrecalled",
         }
     }

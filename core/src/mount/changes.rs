@@ -68,8 +68,8 @@ impl MountMachine {
         self.keep_lease();
     }
 
-    /// Makes a plain append ahead, with the same effects as [`change`](Self::change). Returns `None` if the call has to
-    /// take that way.
+    /// Makes a plain append ahead, with the same effects as [`change`](Self::change) but a later notice to the kernel.
+    /// Returns `None` if the call has to take that way.
     pub(super) fn append_ahead(
         &mut self,
         id: CallId,
@@ -84,7 +84,11 @@ impl MountMachine {
         let (now, write) = (self.now, Write { ino, at, data: WriteData::Inline(data.clone()), kill_suid });
         let (replay, after) = self.delegations.predict_append(write, now)?;
         let is_decided = true;
-        if !self.with_kernel(|kernel, mount| kernel.lets_change((call, thread), &replay.op, is_decided, ino, mount)) {
+        let is_allowed = self.with_kernel(|kernel, mount| {
+            kernel.put_off_notice(ino, thread, mount)
+                || kernel.lets_change((call, thread), &replay.op, is_decided, ino, mount)
+        });
+        if !is_allowed {
             return None;
         }
         let before = self.delegations.records.inode(ino)?;

@@ -160,6 +160,7 @@ impl MountMachine {
     /// Takes an input at `now` (microseconds of a clock that never goes back), and returns what to do, in order.
     pub fn step(&mut self, now: u64, input: Input) -> Vec<Output> {
         self.now = now;
+        self.with_kernel(|kernel, mount| kernel.before_step(&input, mount));
         // Nothing may be answered from copies whose lease is over, so this comes first.
         if self.copies.lease.is_over(now) {
             self.without_copies();
@@ -183,6 +184,7 @@ impl MountMachine {
             Input::Interrupt { call } => self.interrupt(call),
         }
         self.send_journal();
+        self.with_kernel(Kernel::after_step);
         std::mem::take(&mut self.out)
     }
 

@@ -34,6 +34,8 @@ const TICK_US: u64 = 10_000;
 pub(crate) struct Kernel {
     names: BTreeMap<(Ino, Name), (Option<Attr>, u64)>,
     attrs: BTreeMap<Ino, (Attr, u64)>,
+    /// The files whose sizes and times a write has dropped. Their modes stay.
+    written: BTreeSet<Ino>,
     /// The owner of each object, and the version at which the kernel heard of it.
     owners: BTreeMap<Ino, (u32, u64)>,
     /// Counts all updates and notices. `versions` has the count of the last one for each object, like `attr_version` in Linux.
@@ -66,6 +68,7 @@ impl Kernel {
                 let owned = |attr: &Attr| done(&Attr { uid: self.owners[&attr.ino].0, ..attr.clone() });
                 Some(found.as_ref().map_or(Err(Errno::ENOENT), owned))
             }
+            Act::Stat { ino } if self.written.contains(ino) => None,
             Act::Stat { ino } | Act::Mode { ino } => {
                 let (attr, _) = self.attrs.get(ino).filter(|(_, until)| now < *until)?;
                 Some(done(attr))
@@ -76,7 +79,7 @@ impl Kernel {
 
     /// Whether the kernel may still use the attributes of a file.
     pub(crate) fn knows_attributes(&self, ino: Ino, now: u64) -> bool {
-        self.attrs.get(&ino).is_some_and(|(_, until)| now < *until)
+        self.attrs.get(&ino).is_some_and(|(_, until)| now < *until) && !self.written.contains(&ino)
     }
 
     pub(crate) fn since(&self) -> Since {
@@ -132,13 +135,13 @@ impl Kernel {
             (Act::Lookup { dir, name } | Act::Owner { dir, name }, Err(Errno::ENOENT)) if valid.entry > 0 => {
                 self.names.insert((*dir, name_of(*name)), (None, valid.entry + TICK_US));
             }
-            (
-                Act::Write { ino, .. }
-                | Act::Allocate { ino, .. }
-                | Act::Copy { ino, .. }
-                | Act::CopyWithin { ino, .. },
-                Ok(_),
-            ) => self.drop_answers_under_way(*ino),
+            (Act::Write { ino, .. }, Ok(_)) => {
+                self.written.insert(*ino);
+                self.drop_answers_under_way(*ino);
+            }
+            (Act::Allocate { ino, .. } | Act::Copy { ino, .. } | Act::CopyWithin { ino, .. }, Ok(_)) => {
+                self.drop_answers_under_way(*ino)
+            }
             (Act::List { dir }, Ok(Done::Answer(Answer::Listing { entries, .. }))) if valid.entry > 0 => {
                 for entry in entries.iter().filter(|entry| valid.subdirectories || entry.kind != Kind::Directory) {
                     let found =
@@ -206,6 +209,7 @@ impl Kernel {
 
     pub(crate) fn forget_attr(&mut self, ino: Ino) {
         self.attrs.remove(&ino);
+        self.written.remove(&ino);
         self.drop_answers_under_way(ino);
     }
 

@@ -38,6 +38,8 @@ pub(super) struct Computer {
     syncs: BTreeMap<CallId, (SessionId, usize)>,
     /// The process that removes a name which another mount has just made.
     remover: Option<usize>,
+    /// The file and the call of the last write whose reply was late.
+    late_write: Option<(Ino, CallId)>,
 }
 
 impl Computer {
@@ -54,6 +56,7 @@ impl Computer {
             has_lost: false,
             syncs: BTreeMap::new(),
             remover: None,
+            late_write: None,
         }
     }
 
@@ -345,6 +348,26 @@ impl Computer {
             scene.evidence.news = Some((self.mount, Act::Chown { ino: file.ino, uid: scene.rng.below(100) as u32 }));
             scene.evidence.given_away = Some((file.ino, Act::Owner { dir, name }));
         }
+    }
+
+    /// Whether the reply to a write is late, while the kernel still has the old size. Another process then reads the file,
+    /// and asks for its size.
+    pub(super) fn delays_write(&mut self, scene: &mut Scene, shell: &Shell, call: CallId) -> bool {
+        let Some(&at) = self.calls.get(&call) else { return false };
+        let Some(&Act::Write { ino, .. }) = self.processes[at].act_under_way() else { return false };
+        let knows = self.kernel.knows_attributes(ino, shell.clock().mono(scene.now));
+        let is_late = knows && self.processes[at].writes(ino) && !scene.calm && scene.rng.one_in(2);
+        if is_late {
+            scene.count("late reply to a write");
+            self.late_write = Some((ino, call));
+            let other = (at + 1) % self.processes.len();
+            self.processes[other].plan_look_at(ino);
+        }
+        is_late
+    }
+
+    pub(super) fn has_late_write(&self, to: Ino) -> bool {
+        self.late_write.is_some_and(|(ino, call)| ino == to && self.calls.contains_key(&call))
     }
 
     /// Delivers a reply of the machine to the kernel, and to the process that waits for it.

@@ -8,7 +8,7 @@ use crate::kernel::Outcome;
 use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
 use baton_core::meta::Op;
-use baton_core::mount::{CallId, Forget, Input, Output, Valid};
+use baton_core::mount::{Call, CallId, Forget, Input, Output, Valid};
 use baton_core::session::ToMount;
 use baton_core::types::SessionId;
 
@@ -165,7 +165,12 @@ impl Mount {
 
     fn step(&mut self, scene: &mut Scene, input: Input) {
         let session = self.session();
-        for output in self.shell.step(scene, input) {
+        let reads = matches!(input, Input::Call { call: Call::Read { .. }, .. });
+        let mut outputs = self.shell.step(scene, input).into_iter().peekable();
+        if reads && scene.plan.planted == Some(Planted::PutOffNoticeLost) {
+            outputs.next_if(|first| matches!(first, Output::ForgetAtOnce(ino) if self.computer.has_late_write(*ino)));
+        }
+        for output in outputs {
             self.carry_out(scene, session, output);
         }
         if let Some(new) = self.session().filter(|now| Some(*now) != session) {
@@ -179,6 +184,10 @@ impl Mount {
         match output {
             Output::Respond { call, outcome, valid } => {
                 self.computer.is_answered(call);
+                if outcome.is_ok() && self.computer.delays_write(scene, &self.shell, call) {
+                    let delay = scene.rng.range(1_000, 200_000);
+                    return scene.after(delay, Event::Reply(mount, incarnation, call, outcome, valid));
+                }
                 if valid == Valid::default() {
                     return self.replied(scene, incarnation, call, outcome, valid);
                 }

@@ -51,6 +51,12 @@ impl Process {
         }
     }
 
+    /// Plans to read a file next, and to ask for its size after that.
+    pub(crate) fn plan_look_at(&mut self, ino: Ino) {
+        self.script.push_front(Act::Stat { ino });
+        self.script.push_front(Act::Read { ino, offset: 0, len: SIZE_MAX });
+    }
+
     /// Usually plans a listing, looks at directories, and perhaps a change of one. Names change seldom, because kernels
     /// keep no entries of a directory in which they do.
     pub(crate) fn plan_walk(&mut self, rng: &mut Rng) {

@@ -96,6 +96,12 @@ pub enum Call {
 }
 
 impl Call {
+    /// Whether the call shows that its thread is done with all earlier replies. The kernel also makes calls in the
+    /// background, and cuts a long write into several.
+    pub(super) fn follows_last_reply(&self) -> bool {
+        matches!(self, Call::Ask(_) | Call::Do(_) | Call::Open { .. } | Call::Create(_))
+    }
+
     /// Returns the call's name for logs.
     pub fn name(&self) -> &'static str {
         match self {

@@ -65,6 +65,9 @@ impl Kernel {
 
     /// Notes that a program closed a file that it had open for writing.
     pub(crate) fn writer_closed(&mut self, ino: Ino, mount: &mut Context<'_>) {
+        if !mount.programs.handles.write(ino) {
+            self.writes.have_returned(ino);
+        }
         if !mount.copies.cache.holds(&Object::Whole(ino)) {
             self.pages.forget(ino, mount.programs, mount.out);
         }

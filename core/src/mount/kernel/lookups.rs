@@ -31,9 +31,7 @@ impl Lookups {
 
     /// Notes a call of a thread. Returns the name whose answer the thread has taken, if the call shows that.
     pub(super) fn call_begins(&mut self, thread: Option<Thread>, call: &Call) -> Option<Object> {
-        // The kernel makes other calls in the background too, and a later lookup may overtake them.
-        let thread_waits = matches!(call, Call::Ask(_) | Call::Do(_) | Call::Open { .. } | Call::Create(_));
-        let taken = (self.of_thread.remove(&thread.filter(|_| thread_waits)?)?, thread);
+        let taken = (self.of_thread.remove(&thread.filter(|_| call.follows_last_reply())?)?, thread);
         self.on_their_way.remove(&taken).map(|_| taken.0)
     }
 

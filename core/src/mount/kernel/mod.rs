@@ -17,8 +17,8 @@
 //! The kernel checks permissions by itself (`default_permissions`). [`owners`] says what follows from that for names,
 //! and [`own`] what becomes of copies when this mount itself changes something. [`answers`] says what the kernel learns
 //! with each answer, and [`listings`] with a listing. [`lookups`] has the answers that are on their way, [`pages`] the
-//! bytes that the kernel has, [`outdated`] those without a copy, [`locations`] the directories, and [`parents`]
-//! those whose names change.
+//! bytes that the kernel has, [`outdated`] those without a copy, [`locations`] the directories, [`parents`]
+//! those whose names change, and [`writes`] the files that grow.
 //!
 //! Invariant: the kernel's times end before the lease, and an object is returned only when they are over, or the kernel
 //! let go of it.
@@ -38,6 +38,7 @@ mod owners;
 mod pages;
 mod parents;
 mod parts;
+mod writes;
 
 pub(super) use context::{Context, Programs};
 pub(super) use delegated::Keeps;
@@ -59,6 +60,7 @@ use owners::{Owners, Unrecorded};
 use pages::Pages as KernelPages;
 use parents::Parents;
 use std::collections::BTreeMap;
+use writes::Writes;
 
 /// The time between two sweeps, as a rule and while the cache is nearly full.
 const SWEEP_US: u64 = 1_000_000;
@@ -81,6 +83,7 @@ pub(super) struct Kernel {
     owners: Owners,
     unrecorded: Unrecorded,
     parents: Parents,
+    writes: Writes,
     /// The objects that this mount itself changed a moment ago, and when the last reply came.
     changed: BTreeMap<Ino, u64>,
     /// The objects that a command under way changes although its call has timed out, each with the last such call.

@@ -1,7 +1,9 @@
-//! Two mounts get the same inputs, and only one of them has the shortcut for appends. Their outputs have to be the same.
+//! Two mounts get the same inputs, and only one of them has the shortcut for appends. Their outputs have to be the same,
+//! but for the moment of the notice to the kernel. Further tests check that moment.
 
 use super::delegations::{DIR, FILE};
 use super::*;
+use crate::types::Object;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
@@ -44,6 +46,7 @@ impl Script {
         self.wait(1);
         match event {
             Event::Call(call @ Call::Write { .. }) if !has_shortcut => self.call_the_general_way(call),
+            Event::Call(call @ Call::Write { .. }) => self.call_with_notice_first(call),
             Event::Call(call) => _ = self.call(call),
             Event::Says(message) => self.says(message),
             Event::Wait(us) => self.wait(us),
@@ -55,6 +58,29 @@ impl Script {
             }
             Event::Applies => (4..self.mount.session.commands().next_number()).for_each(|number| self.done(number)),
         }
+    }
+
+    fn call_with_notice_first(&mut self, call: Call) {
+        let first = self.out.len();
+        self.call(call);
+        self.mount.with_kernel(Kernel::send_put_off);
+        self.out.splice(first..first, self.mount.out.drain(..));
+    }
+
+    /// A mount whose first thread has appended to a file, while the kernel has the file's attributes.
+    fn with_a_notice_put_off() -> Script {
+        let mut s = Script::with_a_new_file();
+        s.thread = Some(Thread(1));
+        assert!(!s.notifies_first(|s| _ = s.call(write(WriteAt::End))));
+        s
+    }
+
+    /// Whether the kernel gets a notice about the file, which has to come before all other outputs.
+    fn notifies_first(&mut self, act: impl FnOnce(&mut Script)) -> bool {
+        self.out.clear();
+        act(self);
+        let position = self.out.iter().position(|output| matches!(output, Output::ForgetAtOnce(FILE)));
+        position.inspect(|position| assert_eq!(*position, 0)).is_some()
     }
 
     fn call_the_general_way(&mut self, call: Call) {
@@ -70,6 +96,58 @@ impl Script {
 #[test]
 fn the_first_write_to_a_new_file_takes_the_shortcut() {
     assert!(Script::with_a_new_file().mount.append_ahead(CallId(9), &USER, None, &write(WriteAt::End)).is_some());
+}
+
+#[test]
+fn the_notice_comes_before_anybody_else_can_learn_of_an_append() {
+    let read = Call::Read { ino: FILE, offset: 0, len: 1, pages: false };
+    let stat = Call::Ask(GetAttr { ino: FILE }.into());
+    for (thread, call) in [(Some(2), read.clone()), (Some(1), read), (Some(2), stat.clone()), (None, stat)] {
+        let mut s = Script::with_a_notice_put_off();
+        s.thread = thread.map(Thread);
+        assert!(s.notifies_first(|s| _ = s.call(call)));
+    }
+    assert!(Script::with_a_notice_put_off().notifies_first(|s| s.says(ToMount::Reclaim(vec![FILE]))));
+}
+
+#[test]
+fn only_the_first_question_of_a_watching_program_is_overtaken() {
+    let mut s = Script::with_a_notice_put_off();
+    let stat = (2, Call::Ask(GetAttr { ino: FILE }.into()));
+    let notices = [stat.clone(), (1, write(WriteAt::End)), stat].map(|(thread, call)| {
+        s.thread = Some(Thread(thread));
+        s.notifies_first(|s| _ = s.call(call))
+    });
+    assert_eq!(notices, [true, true, false]);
+}
+
+#[test]
+fn a_question_about_another_object_starts_no_pause() {
+    let mut s = Script::with_a_notice_put_off();
+    s.thread = Some(Thread(2));
+    s.call(Call::Ask(GetAttr { ino: DIR }.into()));
+    s.thread = Some(Thread(1));
+    s.call(Call::Ask(GetAttr { ino: FILE }.into()));
+    assert!(!s.notifies_first(|s| _ = s.call(write(WriteAt::End))));
+}
+
+#[test]
+fn a_steady_writer_costs_one_notice_before_its_journal_is_sent() {
+    let mut s = Script::with_a_notice_put_off();
+    let notices = [0, 20_000, 0, 40_000].map(|pause| {
+        s.now += pause;
+        s.notifies_first(|s| _ = s.call(write(WriteAt::End)))
+    });
+    assert_eq!(notices, [false, true, false, false]);
+}
+
+#[test]
+fn an_append_that_has_returned_needs_no_notice_and_leaves_the_mode_under_a_copy() {
+    for next in [Call::Release(Handle(1)), Call::Open { ino: FILE, read: false, write: true, exec: false }] {
+        let mut s = Script::with_a_notice_put_off();
+        assert!(!s.notifies_first(|s| _ = s.call(next)) && !s.notifies_first(|s| s.wait(1)));
+        assert!(s.mount.with_kernel(|kernel, mount| kernel.knows(&Object::Whole(FILE), mount)));
+    }
 }
 
 proptest! {

@@ -1,6 +1,7 @@
 //! Files, caches and locks behave on every mount as on one local file system.
 
 pub(crate) mod ahead;
+mod appends;
 mod bulk;
 mod busy;
 mod caches;
