@@ -10,7 +10,7 @@ use crate::meta::Op;
 use crate::meta::ops::Replay;
 use crate::mount::call::{Call, Thread};
 use crate::mount::copies::{Copies, Held, Origin};
-use crate::mount::io::Output;
+use crate::mount::io::{Input, Output};
 use crate::types::{Ino, Object};
 
 /// The copies of an object that may outlive its delegation, if they were handed over.
@@ -144,4 +144,47 @@ impl Kernel {
     pub(crate) fn is_leaving(&self, object: &Object) -> bool {
         self.leaving.contains_key(object)
     }
+}
+
+/// The notice about an append: the rules that join [`writes`](super::writes) and copies.
+impl Kernel {
+    /// Puts off the notice about a write that leaves the mode as it is, and that is the input of this step. Returns
+    /// `false` if the write has to go the usual way.
+    pub(crate) fn put_off_notice(&mut self, file: Ino, writer: Option<Thread>, mount: &mut Context<'_>) -> bool {
+        let (whole, cache) = (Object::Whole(file), &mut mount.copies.cache);
+        let until = cache.times(&whole).map_or(0, |times| times.until);
+        let may_wait = mount.now < until
+            && cache.is_own(&whole)
+            && !self.writes.are_paused(mount.now)
+            && !self.is_leaving(&whole)
+            && !self.pages.may_have(file, mount.programs);
+        if may_wait {
+            // A new copy covers the mode and the owner. Reads that began under the old one may have old bytes.
+            let mut held = Held::known_until(until, mount.now);
+            held.origin = Origin::Own;
+            cache.insert(whole, held);
+            self.writes.put_off(file, writer);
+        }
+        may_wait
+    }
+
+    /// Sends a notice that was put off before an input can show the write.
+    pub(crate) fn before_step(&mut self, input: &Input, mount: &mut Context<'_>) {
+        if let Some(file) = self.writes.due_before(input, mount.now) {
+            notify_first(file, mount);
+        }
+    }
+
+    /// Sends a notice that was put off before the outputs of a step can show the write.
+    pub(crate) fn after_step(&mut self, mount: &mut Context<'_>) {
+        if let Some(file) = self.writes.due_with(mount.out) {
+            notify_first(file, mount);
+        }
+    }
+}
+
+fn notify_first(file: Ino, mount: &mut Context<'_>) {
+    mount.out.insert(0, Output::ForgetAtOnce(file));
+    // The next writes need no notice. The kernel has got nothing new under this copy.
+    mount.copies.cache.remove(&Object::Whole(file));
 }

@@ -15,12 +15,10 @@
 //!
 //! Invariant: while a notice is put off, the machine answers only releases, and writes to that file.
 
-use super::{Context, Kernel};
 use crate::meta::Query;
 use crate::mount::call::{Call, Thread};
-use crate::mount::copies::{Held, Origin};
 use crate::mount::io::{Input, Output};
-use crate::types::{Ino, Object};
+use crate::types::Ino;
 
 /// The time in which no notice is put off, after one has overtaken a question.
 const PAUSE_US: u64 = 1_000_000;
@@ -33,60 +31,48 @@ pub(super) struct Writes {
 }
 
 impl Writes {
+    pub(super) fn are_paused(&self, now: u64) -> bool {
+        now < self.paused_until
+    }
+
+    pub(super) fn put_off(&mut self, file: Ino, writer: Option<Thread>) {
+        self.put_off = Some((file, writer));
+    }
+
     /// Drops the notice about a file that nobody has open for writing any more.
     pub(super) fn have_returned(&mut self, ino: Ino) {
         self.put_off.take_if(|(file, _)| *file == ino);
     }
-}
 
-impl Kernel {
-    /// Puts off the notice about a write that leaves the mode as it is, and that is the input of this step. Returns
-    /// `false` if the write has to go the usual way.
-    pub(crate) fn put_off_notice(&mut self, file: Ino, writer: Option<Thread>, mount: &mut Context<'_>) -> bool {
-        let (whole, cache) = (Object::Whole(file), &mut mount.copies.cache);
-        let until = cache.times(&whole).map_or(0, |times| times.until);
-        let may_wait = (self.writes.paused_until..until).contains(&mount.now)
-            && cache.is_own(&whole)
-            && !self.is_leaving(&whole)
-            && !self.pages.may_have(file, mount.programs);
-        if may_wait {
-            // A new copy covers the mode and the owner. Reads that began under the old one may have old bytes.
-            let mut held = Held::known_until(until, mount.now);
-            held.origin = Origin::Own;
-            cache.insert(whole, held);
-            self.writes.put_off = Some((file, writer));
-        }
-        may_wait
-    }
-
-    /// Sends a notice that was put off before an input can show the write, or drops it if the write has returned.
-    pub(crate) fn before_step(&mut self, input: &Input, mount: &mut Context<'_>) {
-        let Some((file, writer)) = self.writes.put_off else { return };
-        let Input::Call { thread, call, .. } = input else { return self.send_put_off(mount) };
+    /// Takes the notice that has to come before an input. Drops it if the input shows that the write has returned.
+    pub(super) fn due_before(&mut self, input: &Input, now: u64) -> Option<Ino> {
+        let (file, writer) = self.put_off?;
+        let Input::Call { thread, call, .. } = input else { return self.take() };
         match call {
-            Call::Release(_) => {}
-            Call::Write { ino, mapped: false, .. } if *ino == file => {}
-            _ if writer.is_some() && *thread == writer && call.follows_last_reply() => self.writes.put_off = None,
-            Call::Ask(query) if may_show(query, file) => {
-                self.writes.paused_until = mount.now + PAUSE_US;
-                self.send_put_off(mount);
+            Call::Release(_) => None,
+            Call::Write { ino, mapped: false, .. } if *ino == file => None,
+            _ if writer.is_some() && *thread == writer && call.follows_last_reply() => {
+                self.put_off = None;
+                None
             }
-            _ => self.send_put_off(mount),
+            Call::Ask(query) if may_show(query, file) => {
+                self.paused_until = now + PAUSE_US;
+                self.take()
+            }
+            _ => self.take(),
         }
     }
 
-    /// Sends a notice that was put off if a step ends with anything but its one answer.
-    pub(crate) fn after_step(&mut self, mount: &mut Context<'_>) {
-        if !matches!(mount.out[..], [Output::Respond { .. }] | [Output::Ahead(_), Output::Respond { .. }]) {
-            self.send_put_off(mount);
+    /// Takes the notice if a step ends with anything but its one answer.
+    pub(super) fn due_with(&mut self, outputs: &[Output]) -> Option<Ino> {
+        match outputs {
+            [Output::Respond { .. }] | [Output::Ahead(_), Output::Respond { .. }] => None,
+            _ => self.take(),
         }
     }
 
-    pub(crate) fn send_put_off(&mut self, mount: &mut Context<'_>) {
-        let Some((file, _)) = self.writes.put_off.take() else { return };
-        mount.out.insert(0, Output::ForgetAtOnce(file));
-        // The next writes need no notice. The kernel has got nothing new under this copy.
-        mount.copies.cache.remove(&Object::Whole(file));
+    fn take(&mut self) -> Option<Ino> {
+        self.put_off.take().map(|(file, _)| file)
     }
 }
 

@@ -63,7 +63,8 @@ impl Script {
     fn call_with_notice_first(&mut self, call: Call) {
         let first = self.out.len();
         self.call(call);
-        self.mount.with_kernel(Kernel::send_put_off);
+        // A step without outputs sends the notice.
+        self.mount.with_kernel(Kernel::after_step);
         self.out.splice(first..first, self.mount.out.drain(..));
     }
 

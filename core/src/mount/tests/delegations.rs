@@ -286,27 +286,24 @@ fn the_kernel_forgets_an_object_whose_handover_fails() {
 }
 
 #[test]
-fn appends_have_the_kernel_forget_the_old_size_and_wait_for_room_in_the_journal() {
+fn the_append_that_waits_for_room_in_the_journal_has_the_kernel_forget_the_old_size() {
     const MIB: u64 = 1 << 20;
-    let (mut s, ino) = (Script::making_a_directory(), Ino(DIR.0 + 1));
-    s.directory_comes();
-    let (exclusive, truncate, read, write) = (true, false, true, true);
-    s.call(Call::Create(Create { dir: DIR, name: Name::first(), mode: 0o666, exclusive, truncate, read, write }));
+    let mut s = Script::with_a_new_file();
     let mut append = || {
         s.out.clear();
         let data = Bytes::from(vec![0; MIB as usize]);
-        s.call(Call::Write { ino, at: WriteAt::End, data, kill_suid: false, mapped: false });
-        let notifies = s.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(of) if *of == ino));
+        s.call(Call::Write { ino: FILE, at: WriteAt::End, data, kill_suid: false, mapped: false });
+        let notifies = s.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(FILE)));
         match s.outcomes()[..] {
-            [(_, Ok(Done::Written { offset, len: MIB, ref attr }))] => Some((notifies, offset, attr.size)),
-            [] => None,
+            [(_, Ok(Done::Written { offset, len: MIB, ref attr }))] => (notifies, Some((offset, attr.size))),
+            [] => (notifies, None),
             ref other => panic!("{other:?}"),
         }
     };
     for before in 0..8 {
-        assert_eq!(append(), Some((before == 0, before * MIB, (before + 1) * MIB)));
+        assert_eq!(append(), (false, Some((before * MIB, (before + 1) * MIB))));
     }
-    assert_eq!(append(), None);
+    assert_eq!(append(), (true, None));
 }
 
 #[test]
