@@ -264,8 +264,11 @@ impl MountMachine {
         self.with_kernel(|kernel, mount| kernel.let_go(delegated, usize::MAX, mount));
 
         self.calls.parked.extend(waited);
-        let fails = |id: &CallId| !unsaved.is_empty() && !self.calls.get(*id).is_none_or(Running::only_reads);
-        let failing = self.calls.parked.iter().copied().filter(fails).collect();
+        // A rename may wait for something else too, and cannot tell afterwards whether it moves a lost file.
+        let is_later =
+            |id, running: &Running| running.renames() || self.calls.parked.contains(&id) && !running.only_reads();
+        let failing = self.calls.iter().filter(|(id, running)| !unsaved.is_empty() && is_later(*id, running));
+        let failing = failing.map(|(id, _)| id).collect();
         (unsaved, failing)
     }
 }

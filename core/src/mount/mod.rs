@@ -77,6 +77,7 @@ use locks::Locks;
 use patience::Hearing;
 use read_ahead::ReadAhead;
 use session::{Session, Welcome};
+use std::collections::BTreeSet;
 use under_way::{Calls, JOURNAL, is_a_programs};
 
 pub struct MountMachine {
@@ -263,7 +264,8 @@ impl MountMachine {
     }
 
     /// Takes a program's call the general way.
-    fn run(&mut self, id: CallId, running: Running) {
+    fn run(&mut self, id: CallId, mut running: Running) {
+        running.follows_loss = self.delegations.losses.are_there();
         self.calls.begin(id, running);
         self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));
         self.go_on(id, |_| Next::Run);
@@ -478,8 +480,8 @@ impl MountMachine {
     /// Ends the session and begins a new one. Commands under way may have happened or not, and their programs are told
     /// so.
     fn fenced(&mut self) {
-        let mut lost = self.session.end();
-        lost.retain(|call| *call != JOURNAL);
+        let mut lost = BTreeSet::from_iter(self.session.end());
+        lost.remove(&JOURNAL);
         let (unsaved, failing) = self.lose_journal();
         lost.extend(failing);
         lost.extend(self.calls.those(Running::needs_its_session));

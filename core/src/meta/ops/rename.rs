@@ -37,6 +37,14 @@ impl RenameHow {
     }
 }
 
+impl Rename {
+    /// Returns the names of the objects that move.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = (Ino, &Name)> {
+        let second = (self.how == RenameHow::Exchange).then_some((self.new_dir, &self.new_name));
+        std::iter::once((self.dir, &self.name)).chain(second)
+    }
+}
+
 impl Step for Rename {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<Answer> {
         let Some(plan) = self.plan(txn, cred)? else { return Ok(Answer::Done) };

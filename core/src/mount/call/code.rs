@@ -5,8 +5,8 @@ use super::{Call, Done};
 use crate::limits::{INLINE_WRITE_MAX, READ_MAX, SLICE_MAX};
 use crate::meta::locks::{LockKind, LockOwner};
 use crate::meta::ops::{
-    CancelLock, Create, Fallocate, GetAttr, GetLock, Lock, Open, ReadLayout, Seek, SeekFor, SliceRef, Unlock, Write,
-    WriteAt, WriteData,
+    CancelLock, Create, Fallocate, GetAttr, GetLock, Lock, Lookup, LookupName, Open, ReadLayout, Rename, Seek, SeekFor,
+    SliceRef, Unlock, Write, WriteAt, WriteData,
 };
 use crate::meta::{Answer, Op, Piece, PieceSource, Query};
 use crate::mount::io::SlicePart;
@@ -64,8 +64,21 @@ fn ask(flow: &mut Flow<'_>, query: &Query) -> Step<Answer> {
 fn act(flow: &mut Flow<'_>, op: &Op) -> Step<Answer> {
     match op {
         Op::Fallocate(fallocate) => reserve(flow, fallocate),
+        Op::Rename(rename) if flow.follows_loss => rename_after_loss(flow, rename),
         op => flow.act(op.clone()),
     }
+}
+
+/// Looks up the objects that a rename moves, so that the mount can refuse to publish an incomplete one. The kernel may
+/// have looked them up before the loss. The rename itself reports a missing name.
+fn rename_after_loss(flow: &mut Flow<'_>, rename: &Rename) -> Step<Answer> {
+    for (dir, name) in rename.sources() {
+        match flow.ask(Lookup { dir, name: LookupName::Name(name.clone()) }) {
+            Ok(_) | Err(Halt::Errno(_)) => {}
+            halt => return halt,
+        }
+    }
+    flow.act(rename.clone())
 }
 
 /// Finds data or a hole. One answer may not look through all extents; then the next question goes on from there.

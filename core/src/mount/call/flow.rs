@@ -55,12 +55,14 @@ impl From<Errno> for Halt {
 
 /// One run of a call's code. The code gets everything that is known, in order, and stops where that ends.
 pub(crate) struct Flow<'k> {
-    known: std::slice::Iter<'k, Got>,
+    pub(super) known: std::slice::Iter<'k, Got>,
     /// The session and the call, by which a lock in the queue is known.
     pub(super) session: SessionId,
     pub(super) call: CallId,
     /// The number of times that the call began anew.
     pub(super) restarts: u32,
+    /// Whether the mount had lost changes when the call began.
+    pub(super) follows_loss: bool,
     /// Whether the caller has an object open at this moment.
     pub(super) is_open: &'k dyn Fn(Ino) -> bool,
 }
@@ -68,16 +70,6 @@ pub(crate) struct Flow<'k> {
 pub(super) type Step<T> = Result<T, Halt>;
 
 impl<'k> Flow<'k> {
-    pub(crate) fn new(
-        known: &'k [Got],
-        session: SessionId,
-        call: CallId,
-        restarts: u32,
-        is_open: &'k dyn Fn(Ino) -> bool,
-    ) -> Flow<'k> {
-        Flow { known: known.iter(), session, call, restarts, is_open }
-    }
-
     fn next(&mut self, want: impl FnOnce() -> Want) -> Step<&'k Got> {
         self.known.next().ok_or_else(|| Halt::Want(want()))
     }

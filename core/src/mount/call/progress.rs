@@ -44,6 +44,8 @@ pub(crate) struct Running {
     pub(crate) guess: Option<ReadDir>,
     /// Whether a rename has had its one chance to fetch the copy of its target.
     pub(crate) sought_target: bool,
+    /// Whether the mount had lost changes when the call began.
+    pub(crate) follows_loss: bool,
     /// The slice being stored.
     slice: Option<SliceId>,
     /// The slices of the last layout in which one was damaged.
@@ -77,6 +79,7 @@ impl Running {
             overlay: None,
             guess: None,
             sought_target: false,
+            follows_loss: false,
             slice: None,
             damaged: Vec::new(),
             lost_at: None,
@@ -101,7 +104,14 @@ impl Running {
         now: u64,
     ) -> Next {
         self.want = None;
-        let mut flow = Flow::new(&self.known, session.unwrap_or(SessionId(0)), id, self.restarts, &is_open);
+        let mut flow = Flow {
+            known: self.known.iter(),
+            session: session.unwrap_or(SessionId(0)),
+            call: id,
+            restarts: self.restarts,
+            follows_loss: self.follows_loss,
+            is_open: &is_open,
+        };
         match run(&self.call, &mut flow) {
             Ok(end) => Next::End(Ok(end)),
             Err(Halt::Errno(errno)) => Next::End(Err(errno)),
@@ -194,6 +204,10 @@ impl Running {
 
     pub(crate) fn only_reads(&self) -> bool {
         matches!(self.call, Call::Ask(_) | Call::Open { .. } | Call::Read { .. } | Call::GetLock { .. })
+    }
+
+    pub(crate) fn renames(&self) -> bool {
+        matches!(self.call, Call::Do(Op::Rename(_)))
     }
 
     pub(crate) fn waits_for_grant(&self) -> bool {

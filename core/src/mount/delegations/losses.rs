@@ -30,6 +30,10 @@ impl Losses {
         }
     }
 
+    pub(crate) fn are_there(&self) -> bool {
+        !self.0.is_empty()
+    }
+
     pub(crate) fn has(&self, ino: Ino, report: Report) -> bool {
         self.0.contains_key(&(ino, report))
     }

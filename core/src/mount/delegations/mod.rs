@@ -140,7 +140,9 @@ impl Delegations {
     /// Whether an operation fails, because it builds on changes that were lost.
     pub(super) fn reports_loss(&mut self, op: &Op, copies: &Copies) -> bool {
         let (inos, report) = match op {
-            Op::Rename(rename) => (self.found_by(rename.dir, &rename.name, copies), Report::Publish),
+            Op::Rename(rename) => {
+                (rename.sources().flat_map(|(dir, name)| self.found_by(dir, name, copies)).collect(), Report::Publish)
+            }
             Op::Link(link) => (vec![link.ino], Report::Publish),
             Op::Write(write) => (vec![write.ino], Report::Write),
             Op::CopyRange(copy) => (vec![copy.to], Report::Write),

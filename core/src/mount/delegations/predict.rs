@@ -97,16 +97,11 @@ fn stand_in(records: &Records, op: &Op) -> Option<Op> {
         }
         // The nodes must always know the parents of directories, so that no rename makes a loop. They must also know those
         // of a file that a restricted mount may have open, because its rights depend on them.
-        Op::Rename(Rename {
-            dir,
-            new_dir,
-            how: how @ (RenameHow::Replace | RenameHow::NoReplace | RenameHow::Exchange),
-            ..
-        }) => {
-            let names = op.names().into_iter().take(if *how == RenameHow::Exchange { 2 } else { 1 });
-            let mut moved = names.filter_map(|(dir, name)| records.found_by(dir, name));
-            (dir == new_dir || moved.all(|entry| entry.kind != Kind::Directory && records.is_new(entry.ino)))
-                .then(|| op.clone())
+        Op::Rename(rename @ Rename { how: RenameHow::Replace | RenameHow::NoReplace | RenameHow::Exchange, .. }) => {
+            let mut moved = rename.sources().filter_map(|(dir, name)| records.found_by(dir, name));
+            (rename.dir == rename.new_dir
+                || moved.all(|entry| entry.kind != Kind::Directory && records.is_new(entry.ino)))
+            .then(|| op.clone())
         }
         Op::Link(link) => records.is_new(link.ino).then(|| op.clone()),
         Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_) | Op::Unlink(_) | Op::Rmdir(_) => Some(op.clone()),

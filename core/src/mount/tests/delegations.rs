@@ -306,6 +306,47 @@ fn the_append_that_waits_for_room_in_the_journal_has_the_kernel_forget_the_old_s
     assert_eq!(append(), (true, None));
 }
 
+/// The kernel may have looked the names up before the loss.
+#[test]
+fn the_first_rename_of_a_file_with_lost_writes_fails_without_a_new_lookup_by_the_kernel() {
+    let (lost, good) = (Name::first(), name("good"));
+    for (name, new_name, how) in [(&lost, &good, RenameHow::Replace), (&good, &lost, RenameHow::Exchange)] {
+        let mut s = Script::with_a_new_file();
+        assert!(s.writes_ahead());
+        s.gone(1);
+        s.welcome(2);
+        let rename = Op::from(Rename { dir: DIR, name: name.clone(), new_dir: DIR, new_name: new_name.clone(), how });
+        let mut outcome = || {
+            s.out.clear();
+            let call = s.call(Call::Do(rename.clone()));
+            let looks_up =
+                |output: &Output| matches!(output, Output::Tell(ToNode::Ask { query: Query::Lookup(_), .. }));
+            while let Some(Output::Tell(ToNode::Ask { id, query: Query::Lookup(lookup), .. })) =
+                s.out.iter().position(looks_up).map(|at| s.out.remove(at))
+            {
+                let found = attr(if lookup.name == LookupName::Name(lost.clone()) { FILE.0 } else { 7 });
+                s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(found)), facts: Vec::new() });
+            }
+            let is_sent = s.mount.session.commands().ops().any(|op| *op.plain() == rename);
+            (s.outcomes() == [(call, Err(Errno::EIO))], is_sent)
+        };
+        assert_eq!([outcome(), outcome()], [(true, false), (false, true)], "{how:?}");
+    }
+}
+
+#[test]
+fn a_rename_that_waits_for_another_holder_fails_with_the_lost_writes() {
+    let mut s = Script::with_a_new_file();
+    let (dir, how) = (Ino::ROOT, RenameHow::Replace);
+    let rename = s.call(Call::Do(Rename { dir, name: name("new"), new_dir: dir, new_name: name("good"), how }.into()));
+    s.done(4);
+    s.says(ToMount::Replies(vec![(5, Reply::Done(Answer::Delegated(Ino(7))))]));
+    assert_eq!(s.mount.session.commands().ops().count(), 0);
+    assert!(s.writes_ahead());
+    s.gone(1);
+    assert_eq!(s.outcomes(), [(rename, Err(Errno::EIO))]);
+}
+
 #[test]
 fn an_orphan_is_not_freed_before_its_writes_are_applied() {
     let mut s = Script::with_an_orphan();

@@ -441,6 +441,34 @@ fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
     assert!(!a.process().wait_for_end(PATIENCE).success() && a.process().said().contains("may be lost"));
 }
 
+/// The kernel finds the old name before the loss, and sends the rename after it.
+#[test]
+fn a_rename_that_waits_through_a_loss_replaces_no_good_file() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    fs::write(b.path("published"), "good").unwrap();
+    let _open = stop_nodes_and_write(&mut cluster, &a);
+    let ([old, new], (tell, told)) = (["file", "published"].map(|name| a.path(name)), std::sync::mpsc::channel());
+    let renamer = std::thread::spawn(move || {
+        tell.send(format!("/proc/self/task/{}/wchan", rustix::thread::gettid().as_raw_nonzero())).unwrap();
+        fs::rename(old, new)
+    });
+    let wchan = told.recv().unwrap();
+    let waits = || fs::read_to_string(&wchan).is_ok_and(|place| place.contains("answer") || place.contains("fuse"));
+    eventually("a lookup waits for the nodes", PATIENCE, || waits().then_some(()));
+    a.process().signal(Signal::STOP);
+    signal_all(&mut cluster, Signal::CONT);
+    let seen = fs::read(b.path("file"));
+    a.process().signal(Signal::CONT);
+    assert!(!seen.unwrap().contains(&b'x'));
+    assert_eq!(renamer.join().unwrap().map_err(|error| Errno::from_io_error(&error)), Err(Some(Errno::IO)));
+    assert_eq!(fs::read(b.path("published")).unwrap(), b"good");
+}
+
 #[test]
 fn a_frozen_holder_keeps_its_locks_and_the_changes_that_nobody_waits_for() {
     if ran_alone() {
