@@ -219,7 +219,7 @@ mod tests {
             Held::new(40),
             Held::of_listed(shown(180)),
             Held::of_listed(shown(120)),
-            Held::known_until(111, 110),
+            Held::known_until(111, Default::default(), 110),
             Held::of_listed(Times { unused_for: 20, ..shown(170) }),
             Held::of_listed(Times::new(185)),
             Held::of_listed(shown(195)),

@@ -97,8 +97,8 @@ impl Held {
     }
 
     /// A copy without a record, of something that the kernel may know until then.
-    pub(crate) fn known_until(until: u64, now: u64) -> Held {
-        Held::with(Times { until, ..Times::new(now) })
+    pub(crate) fn known_until(until: u64, origin: Origin, now: u64) -> Held {
+        Held { origin, ..Held::with(Times { until, ..Times::new(now) }) }
     }
 
     pub(super) fn value(&self, key: &Key) -> Option<&Option<Value>> {

@@ -101,7 +101,10 @@ impl Delegations {
 
     /// Returns the objects that can go as soon as the kernel has forgotten them.
     pub(crate) fn ready_to_leave(&self, now: u64) -> Vec<Ino> {
-        self.leaving.difference(&self.records.pinned).copied().take_while(|_| now >= self.closed_until).collect()
+        if now < self.closed_until {
+            return Vec::new();
+        }
+        self.leaving.difference(&self.records.pinned).copied().collect()
     }
 
     /// Whether the copies of an object may outlive its delegation. Others may have changed it after a gap in the lease.

@@ -160,9 +160,7 @@ impl Kernel {
             && !self.pages.may_have(file, mount.programs);
         if may_wait {
             // A new copy covers the mode and the owner. Reads that began under the old one may have old bytes.
-            let mut held = Held::known_until(until, mount.now);
-            held.origin = Origin::Own;
-            cache.insert(whole, held);
+            cache.insert(whole, Held::known_until(until, Origin::Own, mount.now));
             self.writes.put_off(file, writer);
         }
         may_wait

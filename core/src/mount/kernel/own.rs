@@ -140,9 +140,8 @@ impl Kernel {
             if let Some(leaving) = self.leaving.get_mut(name) {
                 leaving.until = leaving.until.max(until);
             } else if mount.copies.cache.holds(name) || until > mount.now {
-                let mut held = Held::known_until(until, mount.now);
-                held.origin = if is_own { Origin::Own } else { Origin::Node };
-                mount.copies.cache.insert(name.clone(), held);
+                let origin = if is_own { Origin::Own } else { Origin::Node };
+                mount.copies.cache.insert(name.clone(), Held::known_until(until, origin, mount.now));
             }
         }
         if until > mount.now && names.len() > 1 {
