@@ -49,6 +49,8 @@ pub(super) fn share(nodes: usize) -> Option<Arc<Pace>> {
 
 fn observe(pace: &Pace) {
     let (mut trend, mut narrowed) = (Trend::default(), None);
+    // The wait for the counters may have used up the first change's signal. The next change sends a new one.
+    pace.take();
     loop {
         if trend.is_at_rest() && narrowed.is_none() {
             std::thread::park();
