@@ -197,6 +197,6 @@ mod tests {
         delegations.records.keep(records, 0);
         delegations.leave(&[top, sub, last]);
         delegations.end(&[last]);
-        assert!(delegations.losses.report(top, Report::Sync) && delegations.losses.report(top, Report::Publish));
+        assert!(delegations.losses.report(top, Report::Sync) && delegations.losses.report(top, Report::Rename));
     }
 }

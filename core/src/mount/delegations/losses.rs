@@ -13,8 +13,9 @@ pub(crate) enum Report {
     Close,
     /// The next write fails.
     Write,
-    /// The next rename or link fails, which would put an incomplete file in the place of a good one.
-    Publish,
+    /// The next link and the next rename fail, because they would publish an incomplete file. git tries both in turn.
+    Link,
+    Rename,
 }
 
 /// The reports that are due, and whether each was made.
@@ -23,9 +24,9 @@ pub(crate) struct Losses(BTreeMap<(Ino, Report), bool>);
 
 impl Losses {
     pub(super) fn add(&mut self, ino: Ino) {
-        self.0
-            .extend([Report::Sync, Report::Close, Report::Write, Report::Publish].map(|report| ((ino, report), false)));
-        while self.0.len() > 16 * DELEGATED_MAX {
+        let reports = [Report::Sync, Report::Close, Report::Write, Report::Link, Report::Rename];
+        self.0.extend(reports.map(|report| ((ino, report), false)));
+        while self.0.len() > 4 * reports.len() * DELEGATED_MAX {
             self.0.pop_first();
         }
     }
@@ -42,7 +43,7 @@ impl Losses {
     pub(crate) fn report(&mut self, ino: Ino, report: Report) -> bool {
         match report {
             Report::Sync | Report::Close => self.0.get_mut(&(ino, report)).map(|was_made| *was_made = true).is_some(),
-            Report::Write | Report::Publish => self.0.remove(&(ino, report)).is_some(),
+            Report::Write | Report::Link | Report::Rename => self.0.remove(&(ino, report)).is_some(),
         }
     }
 

@@ -74,7 +74,7 @@ pub(super) struct Delegations {
     /// The reserved inode numbers that were not used yet, and the time from which more may be asked for.
     numbers: VecDeque<Range<u64>>,
     reserves_from: u64,
-    /// The latest names in shared directories that referred to delegated or lost objects.
+    /// The latest names of lost objects, and those of delegated objects in shared directories.
     hints: VecDeque<(Ino, Name, Ino)>,
     leaving: BTreeSet<Ino>,
     /// The parent of each object whose return is not applied yet. The changes before a return can still be lost.
@@ -130,7 +130,7 @@ impl Delegations {
 
     /// Notes that a name may refer to this object. Without the hint, a change of the name is refused at first.
     pub(super) fn hint(&mut self, dir: Ino, name: &Name, ino: Ino) {
-        if !self.records.holds(dir) && (self.records.holds(ino) || self.losses.has(ino, Report::Publish)) {
+        if !self.records.holds(dir) && self.records.holds(ino) || self.losses.has(ino, Report::Rename) {
             self.hints.retain(|hint| (hint.0, &hint.1, hint.2) != (dir, name, ino));
             self.hints.truncate(HINTS_MAX - 1);
             self.hints.push_front((dir, name.clone(), ino));
@@ -141,9 +141,9 @@ impl Delegations {
     pub(super) fn reports_loss(&mut self, op: &Op, copies: &Copies) -> bool {
         let (inos, report) = match op {
             Op::Rename(rename) => {
-                (rename.sources().flat_map(|(dir, name)| self.found_by(dir, name, copies)).collect(), Report::Publish)
+                (rename.sources().flat_map(|(dir, name)| self.found_by(dir, name, copies)).collect(), Report::Rename)
             }
-            Op::Link(link) => (vec![link.ino], Report::Publish),
+            Op::Link(link) => (vec![link.ino], Report::Link),
             Op::Write(write) => (vec![write.ino], Report::Write),
             Op::CopyRange(copy) => (vec![copy.to], Report::Write),
             _ => return false,

@@ -433,6 +433,8 @@ fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
     let fails = |outcome: io::Result<()>| outcome.is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO));
     assert!(fails(file.sync_all()) && fails(second.sync_all()));
     assert!(fails(file.write_all(b"x")));
+    // git tries a rename if the link fails.
+    assert!(fails(fs::hard_link(a.path("file"), a.path("published"))));
     assert!(fails(fs::rename(a.path("file"), a.path("published"))));
     assert_eq!(fs::read(a.path("file")).unwrap(), seen);
     drop((file, second));
