@@ -1,7 +1,7 @@
 //! Translates the kernel's requests, with one method for each. A method builds the [`Call`] and chooses the kind of
 //! reply.
 
-use super::answer::{self, Refuse};
+use super::answer::{self, Refuse, Writing};
 use super::calls::{
     ask, change, create, is_mapped, is_synchronous, lock, lookup_name, rename, symlink_target, who, write,
 };
@@ -15,7 +15,7 @@ use baton_core::limits::COPY_MAX;
 use baton_core::meta::Answer;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
-use baton_core::mount::{Call, Done, Handle};
+use baton_core::mount::{Call, Done};
 use bytes::Bytes;
 use fuser::{
     CopyFileRangeFlags, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, Forget, INodeNo, KernelConfig,
@@ -203,8 +203,8 @@ impl<C: Caller> Filesystem for Adapter<C> {
     fn open(&self, request: &Request, number: INodeNo, flags: OpenFlags, _kill_suid: bool, reply: ReplyOpen) {
         let Opening { read, write, exec } = opening(flags.0);
         let call = Ok(Call::Open { ino: self.root.ino(number), read, write, exec });
-        let parallel = self.parallel_writes;
-        self.carry_kept(request, call, reply, move |reply, result, kept| answer::opened(reply, result, kept, parallel));
+        let writing = Writing { is_parallel: self.parallel_writes, is_synchronous: is_synchronous(flags) };
+        self.carry_kept(request, call, reply, move |reply, result, kept| answer::opened(reply, result, kept, writing));
     }
 
     fn create(
@@ -220,11 +220,9 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _labels: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        let parallel = self.parallel_writes;
+        let writing = Writing { is_parallel: self.parallel_writes, is_synchronous: is_synchronous(flags) };
         let call = create(self.root.ino(parent), name, (mode - umask).bits(), flags.0);
-        self.carry_kept(request, call, reply, move |reply, result, kept| {
-            answer::created(reply, result, kept, parallel)
-        });
+        self.carry_kept(request, call, reply, move |reply, result, kept| answer::created(reply, result, kept, writing));
     }
 
     fn read(
@@ -269,11 +267,11 @@ impl<C: Caller> Filesystem for Adapter<C> {
     /// Releases the process's `fcntl` locks on the file, as every close does, and reports lost writes.
     fn flush(&self, request: &Request, number: INodeNo, fh: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
         let (ino, owner, kind) = (self.root.ino(number), owner.0, LockKind::Process);
-        if self.caller.is_trivial_close(ino, Handle(fh.0)) {
+        if self.caller.is_trivial_close(ino, answer::handle(fh)) {
             reply.ok();
             return self.polling.await_request();
         }
-        let finish = self.then(request, Some(Call::Close(Handle(fh.0))), answer::empty);
+        let finish = self.then(request, Some(Call::Close(answer::handle(fh))), answer::empty);
         self.carry(request, Ok(Call::Unlock { ino, owner, kind, start: 0, end: u64::MAX }), reply, finish);
     }
 
@@ -306,7 +304,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         sleep: bool,
         reply: ReplyEmpty,
     ) {
-        let (ino, handle) = (self.root.ino(number), Handle(fh.0));
+        let (ino, handle) = (self.root.ino(number), answer::handle(fh));
         let call = lock(ino, handle, (owner, fcntl_kind(request.pid()), pid), (start, end), how, sleep);
         self.carry(request, Ok(call), reply, answer::empty);
     }
@@ -322,7 +320,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         sleep: bool,
         reply: ReplyEmpty,
     ) {
-        let (ino, handle) = (self.root.ino(number), Handle(fh.0));
+        let (ino, handle) = (self.root.ino(number), answer::handle(fh));
         let call = lock(ino, handle, (owner, LockKind::Flock, pid), WHOLE_FILE, how, sleep);
         self.carry(request, Ok(call), reply, answer::empty);
     }
@@ -354,7 +352,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         reply: ReplyEmpty,
     ) {
         self.sizes.released(self.root.ino(number));
-        self.carry(request, Ok(Call::Release(Handle(fh.0))), reply, answer::empty);
+        self.carry(request, Ok(Call::Release(answer::handle(fh))), reply, answer::empty);
     }
 
     fn opendir(&self, request: &Request, number: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
@@ -379,7 +377,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         if fh == OWN_HANDLE {
             return reply.ok();
         }
-        self.carry(request, Ok(Call::Release(Handle(fh.0))), reply, answer::empty);
+        self.carry(request, Ok(Call::Release(answer::handle(fh))), reply, answer::empty);
     }
 
     fn fsyncdir(&self, request: &Request, number: INodeNo, _fh: FileHandle, _datasync: bool, reply: ReplyEmpty) {
@@ -456,7 +454,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _from_fh: FileHandle,
         from_offset: u64,
         to: INodeNo,
-        _to_fh: FileHandle,
+        to_fh: FileHandle,
         to_offset: u64,
         len: u64,
         _flags: CopyFileRangeFlags,
@@ -464,7 +462,9 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         // A short copy is a valid answer: the program asks again for the rest.
         let len = len.min(COPY_MAX);
-        let call = change(CopyRange { from: self.root.ino(from), from_offset, to: self.root.ino(to), to_offset, len });
-        self.carry(request, Ok(call), reply, answer::copied);
+        let (from, to) = (self.root.ino(from), self.root.ino(to));
+        let finish =
+            self.then(request, answer::is_synchronous(to_fh).then_some(Call::Sync { ino: to }), answer::copied);
+        self.carry(request, Ok(change(CopyRange { from, from_offset, to, to_offset, len })), reply, finish);
     }
 }

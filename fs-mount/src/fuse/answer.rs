@@ -5,7 +5,7 @@ use super::kernel::Kept;
 use crate::clock;
 use baton_core::limits::NAME_MAX;
 use baton_core::meta::{Answer, StatFs};
-use baton_core::mount::{Done, Pages};
+use baton_core::mount::{Done, Handle, Pages};
 use baton_core::types::Errno;
 use bytes::Bytes;
 use fuser::{
@@ -19,14 +19,39 @@ use std::time::Duration;
 /// `FOPEN_NOFLUSH` is left out, so that every close comes to the mount, too, and releases the process's locks.
 const OPENED: FopenFlags = FopenFlags::FOPEN_DIRECT_IO;
 
-/// Returns the flags for a file that is being opened: whether the kernel may cache it, or send several writes at once.
-fn flags(pages: Pages, is_parallel: bool) -> FopenFlags {
-    match pages {
-        Pages::No if is_parallel => OPENED | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES,
-        Pages::No => OPENED,
-        Pages::Fresh => FopenFlags::empty(),
-        Pages::Known => FopenFlags::FOPEN_KEEP_CACHE,
+/// The mark in the handle of a file whose writes are synchronous. The request for a copy has no flags that would tell.
+const SYNCHRONOUS: u64 = 1 << 63;
+
+/// The way in which a file that is being opened will be written.
+#[derive(Clone, Copy)]
+pub(super) struct Writing {
+    pub(super) is_parallel: bool,
+    pub(super) is_synchronous: bool,
+}
+
+impl Writing {
+    fn handle(self, handle: Handle) -> FileHandle {
+        FileHandle(if self.is_synchronous { handle.0 | SYNCHRONOUS } else { handle.0 })
     }
+
+    /// Returns the flags that let the kernel cache the file, or send several writes at once.
+    fn flags(self, pages: Pages) -> FopenFlags {
+        match pages {
+            Pages::No if self.is_parallel => OPENED | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES,
+            Pages::No => OPENED,
+            Pages::Fresh => FopenFlags::empty(),
+            Pages::Known => FopenFlags::FOPEN_KEEP_CACHE,
+        }
+    }
+}
+
+/// Returns the machine's handle for the kernel's.
+pub(super) fn handle(fh: FileHandle) -> Handle {
+    Handle(fh.0 & !SYNCHRONOUS)
+}
+
+pub(super) fn is_synchronous(fh: FileHandle) -> bool {
+    fh.0 & SYNCHRONOUS != 0
 }
 
 /// A reply that can say that the request failed.
@@ -123,9 +148,9 @@ pub(super) fn target(reply: ReplyData, done: Done) {
     }
 }
 
-pub(super) fn opened(reply: ReplyOpen, result: Result<Done, Errno>, kept: Kept, is_parallel: bool) {
+pub(super) fn opened(reply: ReplyOpen, result: Result<Done, Errno>, kept: Kept, writing: Writing) {
     match result {
-        Ok(Done::Opened { handle, .. }) => reply.opened(FileHandle(handle.0), flags(kept.pages, is_parallel)),
+        Ok(Done::Opened { handle, .. }) => reply.opened(writing.handle(handle), writing.flags(kept.pages)),
         Ok(other) => unexpected(reply, &other),
         Err(why) => reply.refuse(why),
     }
@@ -141,10 +166,10 @@ pub(super) fn opened_dir(reply: ReplyOpen, done: Done) {
 /// Replies to a create, which the kernel sends only after it found no such name. Another mount may have made a symbolic
 /// link or a pipe with that name since. The kernel has to follow the link or open the pipe by itself, and ESTALE makes
 /// it look up the name again.
-pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, kept: Kept, is_parallel: bool) {
+pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, kept: Kept, writing: Writing) {
     match result {
         Ok(Done::Opened { handle, attr }) => {
-            let (handle, flags) = (FileHandle(handle.0), flags(Pages::No, is_parallel));
+            let (handle, flags) = (writing.handle(handle), writing.flags(Pages::No));
             reply.created_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), GENERATION, handle, flags);
         }
         Ok(other) => unexpected(reply, &other),

@@ -269,6 +269,36 @@ fn fsync_o_sync_and_a_durable_close_wait_for_the_nodes_and_a_plain_write_does_no
 }
 
 #[test]
+fn a_copy_into_a_synchronous_file_waits_for_the_nodes_and_a_plain_copy_does_not() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let (a, mut attempt) = (mount(&cluster.addresses(), "fsync"), 0);
+    // On a busy machine a lease may run out, and then the plain copy waits too.
+    eventually("a plain copy returns while all nodes are stopped", PATIENCE, || {
+        attempt += 1;
+        let dir = a.folder(&attempt.to_string());
+        fs::write(dir.join("source"), [b'x'; 100_000]).unwrap();
+        let pairs = [("plain", OFlags::empty()), ("o_sync", OFlags::SYNC)].map(|(name, flags)| {
+            let target =
+                File::options().create_new(true).write(true).custom_flags(flags.bits() as i32).open(dir.join(name));
+            (File::open(dir.join("source")).unwrap(), target.unwrap())
+        });
+        signal_all(&mut cluster, Signal::STOP);
+        let copiers = pairs
+            .map(|(from, to)| std::thread::spawn(move || rustix::fs::copy_file_range(from, None, to, None, 100_000)));
+        std::thread::sleep(Duration::from_millis(500));
+        let [plain, synchronous] = copiers.each_ref().map(|copier| copier.is_finished());
+        signal_all(&mut cluster, Signal::CONT);
+        assert_eq!(copiers.map(|copier| copier.join().unwrap()), [Ok(100_000); 2]);
+        assert!(!synchronous);
+        plain.then_some(())
+    });
+}
+
+#[test]
 fn a_holder_grants_locks_by_itself_and_others_respect_them() {
     if ran_alone() {
         return;
