@@ -41,10 +41,14 @@ impl SlicesClient {
         outcome(self.grpc.put(self.address(detach_put(put.into()))).await)
     }
 
-    /// Reads a range of a slice. The caller has to compare the bytes with their checksums.
+    /// Reads a range of a slice, and compares the bytes with their checksums.
     pub async fn get(mut self, get: GetSlice) -> Result<Summed, SliceFault> {
-        let len = get.len as usize;
+        let (id, len) = (get.id, get.len as usize);
         let got: Summed = outcome(self.grpc.get(self.address(Request::new(v1::GetSlice::from(get)))).await)?;
+        if !got.is_whole() {
+            tracing::warn!(slice = %id, "bytes changed on their way from a node: they are asked for again");
+            return Err(SliceFault::Unreachable);
+        }
         if got.data().len() == len { Ok(got) } else { Err(SliceFault::Unreachable) }
     }
 }

@@ -141,10 +141,6 @@ async fn get(client: SlicesClient, cache: Cache<PartKey, Bytes>, (claim, part): 
 
 async fn fetch(client: SlicesClient, part: SlicePart) -> Result<Bytes, SliceFault> {
     let got = client.get(GetSlice { id: part.id, at: part.at, len: part.len, nodes: part.nodes }).await?;
-    if !got.is_whole() {
-        tracing::warn!(slice = %part.id, "bytes changed on their way from the node: they are asked for again");
-        return Err(SliceFault::Unreachable);
-    }
     let data = got.into_data();
     // The bytes are a part of their receive buffer, and keep the whole buffer in memory.
     Ok(if data.len() < RECEIVED_WITH { Bytes::copy_from_slice(&data) } else { data })
