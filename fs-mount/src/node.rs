@@ -15,9 +15,9 @@ pub(crate) async fn connect(address: &str, me: &Credentials) -> Result<Channel, 
     connection::connect(address, LIMITS, me).await
 }
 
-/// Connects at the first use, and again after a loss.
-pub(crate) fn connect_lazily(address: &str, me: &Credentials) -> Result<Channel, NotConnected> {
-    connection::connect_lazily(address, LIMITS, me)
+/// Returns two channels to one node. The second one connects at its first use.
+pub(crate) async fn connect_twice(address: &str, me: &Credentials) -> Result<[Channel; 2], NotConnected> {
+    connection::connect_twice(address, LIMITS, me).await
 }
 
 pub(crate) async fn status_of(channel: Channel) -> Option<v1::StatusReply> {

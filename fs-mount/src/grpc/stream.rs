@@ -3,7 +3,7 @@
 use super::choice::{Known, Moves, another, find_better};
 use super::slices::Bulk;
 use crate::client::Client;
-use crate::node::{connect, connect_lazily};
+use crate::node::connect_twice;
 use crate::poison::unpoisoned;
 use baton_core::mount::Input;
 use baton_core::session::{ToMount, ToNode};
@@ -180,8 +180,8 @@ impl Connector {
     /// there is one.
     async fn session(&self, address: &str) -> Result<Option<String>, NotConnected> {
         let Some(client) = self.client.upgrade() else { return Ok(None) };
-        let channel = connect(address, &self.me).await?;
-        let bulk = connect_lazily(address, &self.me)?;
+        // A node gives a guest only the slices that it has shown on the guest's stream.
+        let [channel, bulk] = connect_twice(address, &self.me).await?;
         let (outgoing, queued) = mpsc::unbounded_channel();
         let mut mount = MountClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_MAX)

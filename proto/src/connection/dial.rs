@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::net::{TcpStream, UnixStream, lookup_host};
@@ -58,6 +58,15 @@ pub async fn connect(address: &str, limits: Limits, me: &Credentials) -> Result<
     Ok(endpoint(address, limits)?.connect_with_connector(connector).await?)
 }
 
+/// Connects, and also returns a second channel that connects at its first use. Both stay with one node, even if the host
+/// name stands for several.
+pub async fn connect_twice(address: &str, limits: Limits, me: &Credentials) -> Result<[Channel; 2], NotConnected> {
+    let (endpoint, reached) = (endpoint(address, limits)?, Arc::new(OnceLock::new()));
+    let connector = || Connector { reached: Some(reached.clone()), ..Connector::new(address, limits, me) };
+    let first = endpoint.connect_with_connector(connector()).await?;
+    Ok([first, endpoint.connect_with_connector_lazy(connector())])
+}
+
 /// Connects at the first use, and again after a loss.
 pub fn connect_lazily(address: &str, limits: Limits, me: &Credentials) -> Result<Channel, NotConnected> {
     let connector = Connector::new(address, limits, me);
@@ -83,11 +92,14 @@ struct Connector {
     me: Credentials,
     /// The time until which the last failure stands. A channel dials anew for each request in its queue, one after the other.
     fails_until: Arc<Mutex<Instant>>,
+    /// The address of the first connection, if all later ones have to go there too.
+    reached: Option<Arc<OnceLock<SocketAddr>>>,
 }
 
 impl Connector {
     fn new(address: &str, limits: Limits, me: &Credentials) -> Connector {
-        Connector { address: address.into(), limits, me: me.clone(), fails_until: Arc::new(Instant::now().into()) }
+        let fails_until = Arc::new(Instant::now().into());
+        Connector { address: address.into(), limits, me: me.clone(), fails_until, reached: None }
     }
 
     async fn connect(self) -> Result<TokioIo<Box<dyn Io>>, StdError> {
@@ -112,10 +124,21 @@ impl Connector {
         }
     }
 
-    async fn to_port(&self) -> Result<Box<dyn Io>, StdError> {
+    async fn addresses(&self) -> Result<VecDeque<SocketAddr>, StdError> {
+        if let Some(reached) = self.reached.as_deref().and_then(OnceLock::get) {
+            return Ok([*reached].into());
+        }
         let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup_host(&self.address)).await;
-        let dials = dial(found.map_err(|_| "no name server answers")??.collect());
-        let stream = Watched::new(within(CONNECT_TIMEOUT, dials).await??, self.limits)?;
+        Ok(found.map_err(|_| "no name server answers")??.collect())
+    }
+
+    async fn to_port(&self) -> Result<Box<dyn Io>, StdError> {
+        let addresses = self.addresses().await?;
+        let stream = within(CONNECT_TIMEOUT, dial(addresses)).await??;
+        if let Some(reached) = &self.reached {
+            let _earlier = reached.set(stream.peer_addr()?);
+        }
+        let stream = Watched::new(stream, self.limits)?;
         if self.me.is_plaintext() {
             return Ok(Box::new(stream));
         }

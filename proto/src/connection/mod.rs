@@ -19,7 +19,7 @@ mod watched;
 pub use accept::{Arrival, Proof, incoming};
 pub use accepted::Accepted;
 pub use credentials::Credentials;
-pub use dial::{NotConnected, connect, connect_impatiently, connect_lazily, innermost};
+pub use dial::{NotConnected, connect, connect_impatiently, connect_lazily, connect_twice, innermost};
 pub use socket::{bind_socket, is_socket, socket_answers};
 pub use transport::server;
 pub use watched::Limits;
