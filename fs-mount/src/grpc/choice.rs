@@ -2,10 +2,10 @@
 
 use crate::node::{connect, status_of};
 use crate::poison::unpoisoned;
-use baton_core::types::NODES_MAX;
+use baton_core::types::{ClusterId, NODES_MAX};
 use baton_proto::connection::Credentials;
-use baton_proto::v1;
-use std::sync::Mutex;
+use baton_proto::{HomeCluster, v1};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
 
@@ -26,18 +26,20 @@ pub enum Moves {
     Never,
 }
 
-/// The addresses at which nodes may be found.
+/// The addresses at which nodes may be found, and their cluster.
 pub(super) struct Known {
     /// The addresses that the mount was given when it began.
     told: Vec<String>,
     /// The cluster's other nodes, as last listed by a node that knows its leader. Nodes may have come and gone since
     /// the start.
     learned: Mutex<Vec<String>>,
+    /// The first cluster that a node has named.
+    pub(super) home: OnceLock<HomeCluster>,
 }
 
 impl Known {
     pub(super) fn new(told: Vec<String>) -> Known {
-        Known { told, learned: Mutex::default() }
+        Known { told, learned: Mutex::default(), home: OnceLock::new() }
     }
 
     pub(super) fn all(&self) -> Vec<String> {
@@ -46,6 +48,9 @@ impl Known {
     }
 
     fn learn(&self, status: &v1::StatusReply) {
+        if let Some(cluster) = status.cluster {
+            self.home.get_or_init(|| HomeCluster(ClusterId(cluster)));
+        }
         if status.leader.is_some() {
             let listed = status.nodes.iter().map(|node| &node.address).filter(|address| !address.is_empty());
             let others = listed.filter(|address| !self.told.contains(address)).take(NODES_MAX).cloned();
@@ -98,7 +103,7 @@ pub(super) async fn find_better(
         known.learn(&status);
         let better = if status.leader.is_none() {
             let others = known.all().into_iter().filter(|other| other != address);
-            one_with_a_leader(others, status.node, me).await
+            one_with_a_leader(others, &status, me).await
         } else if moves != Moves::Never && (looks.is_multiple_of(SELDOM) || led.is_some_and(|led| led != status.leader))
         {
             better_than(&status, here, address, me).await
@@ -112,15 +117,19 @@ pub(super) async fn find_better(
     }
 }
 
-/// Returns the first of these nodes that knows a leader. An answer that names the node `but` as leader does not count,
-/// because that node has just said that it knows no leader.
-async fn one_with_a_leader(addresses: impl Iterator<Item = String>, but: u64, me: &Credentials) -> Option<String> {
-    let mut asked = tokio::task::JoinSet::new();
+/// Returns the first of these nodes that knows a leader of the present node's cluster. An answer that names the present
+/// node as leader does not count, because that node has just said that it knows no leader.
+async fn one_with_a_leader(
+    addresses: impl Iterator<Item = String>,
+    here: &v1::StatusReply,
+    me: &Credentials,
+) -> Option<String> {
+    let (mut asked, but, cluster) = (tokio::task::JoinSet::new(), here.node, here.cluster);
     for address in addresses {
         let me = me.clone();
         asked.spawn(async move {
             let channel = connect(&address, &me).await.ok()?;
-            let status = status_of(channel).await?;
+            let status = status_of(channel).await.filter(|there| cluster.is_none() || there.cluster == cluster)?;
             let leads = |node: &&v1::NodeStatus| Some(node.id) == status.leader && node.id != but;
             let leader = status.nodes.iter().find(leads)?;
             // This mount may not be able to reach the leader at its listed address. So the listed address is used only

@@ -2,7 +2,7 @@
 //!
 //! One [`stream`] carries commands, questions and answers, in order. [`slices`] travel on a connection of their own.
 //! When the stream breaks or falls silent, the link tries the next address, and the session goes on there. The link
-//! also moves to a node that serves the mount better: see [`choice`].
+//! also moves to a node that serves the mount better: see [`choice`]. It never moves to another cluster.
 
 mod choice;
 mod slices;

@@ -97,8 +97,8 @@ impl Slices {
 pub(super) struct Bulk(Mutex<Option<Channel>>);
 
 impl Bulk {
-    pub(super) fn set(&self, channel: Channel) {
-        *unpoisoned(self.0.lock()) = Some(channel);
+    pub(super) fn set(&self, channel: Option<Channel>) {
+        *unpoisoned(self.0.lock()) = channel;
     }
 
     fn client(&self) -> Option<SlicesClient> {

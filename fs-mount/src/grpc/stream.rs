@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 /// The time for a node to open a stream. The kernel of a frozen node still accepts connections.
 const OPEN_PATIENCE: Duration = Duration::from_secs(1);
@@ -120,8 +120,11 @@ impl Connector {
                     tracing::debug!(%address, "no stream to the node: {why}");
                     // Warn once, after every address has failed: a person may be waiting.
                     in_vain += 1;
-                    if let NotConnected::Refused(why) = &why {
-                        refusal = Some(why.clone());
+                    if let NotConnected::Refused(why) = &why
+                        && refusal.replace(why.clone()).is_none()
+                        && self.has_session()
+                    {
+                        tracing::warn!("the node at {address} refuses this mount: {why}");
                     }
                     if in_vain >= known.len()
                         && let Some(refusal) = &refusal
@@ -161,7 +164,7 @@ impl Connector {
                 client.give_up();
                 NotConnected::Refused(why)
             }
-            Code::Unauthenticated | Code::ResourceExhausted => NotConnected::Refused(why),
+            Code::Unauthenticated | Code::ResourceExhausted | Code::FailedPrecondition => NotConnected::Refused(why),
             _ => NotConnected::Unreachable(innermost(status)),
         }
     }
@@ -186,9 +189,13 @@ impl Connector {
         let mut mount = MountClient::new(channel.clone())
             .max_decoding_message_size(MESSAGE_MAX)
             .max_encoding_message_size(MESSAGE_MAX);
+        let mut request = Request::new(UnboundedReceiverStream::new(queued));
+        if let Some(home) = self.known.home.get() {
+            home.put_in(request.metadata_mut());
+        }
         // The node opens its side of the stream at once, before any message.
         let began = Instant::now();
-        let opened = tokio::time::timeout(OPEN_PATIENCE, mount.session(UnboundedReceiverStream::new(queued))).await;
+        let opened = tokio::time::timeout(OPEN_PATIENCE, mount.session(request)).await;
         let round_trip = began.elapsed();
         let opened = opened.map_err(|_| NotConnected::Unreachable("it does not answer".into()))?;
         let (headers, mut incoming, _) = opened.map_err(|status| self.not_let_in(&client, &status))?.into_parts();
@@ -200,7 +207,7 @@ impl Connector {
             Moves::AtOnce if self.line.was_open.load(Ordering::SeqCst) => Moves::Later,
             moves => moves,
         };
-        self.bulk.set(bulk);
+        self.bulk.set(Some(bulk));
         self.line.begin(outgoing);
         client.drive(Input::Linked);
         tracing::info!("connected to {address}");
@@ -232,6 +239,8 @@ impl Connector {
             }
         }
         self.line.end();
+        // The channel would dial again, and another cluster may come to that address.
+        self.bulk.set(None);
         client.drive(Input::Unlinked);
         tracing::info!("the connection to {address} ended");
         outcome

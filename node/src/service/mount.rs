@@ -1,16 +1,18 @@
 use super::door::{Caller, Quota, Role};
 use super::outgoing::{Budget, Outgoing, Sent, outgoing};
 use crate::handle::NodeHandle;
+use crate::peers::Identity;
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Principal, PublicKey};
-use baton_proto::Standing;
 use baton_proto::v1::{self, mount_server::Mount};
+use baton_proto::{HomeCluster, Standing};
 use std::sync::Once;
 use tonic::{Request, Response, Status, Streaming};
 
 /// The service for mounts: an ordered stream in each direction.
 pub(crate) struct MountService {
     pub(crate) node: NodeHandle,
+    pub(crate) identity: Identity,
     pub(crate) cluster: Vec<PublicKey>,
 }
 
@@ -20,6 +22,8 @@ impl Mount for MountService {
 
     async fn session(&self, request: Request<Streaming<v1::ToNode>>) -> Result<Response<Self::SessionStream>, Status> {
         let caller = Caller::of(request.extensions())?;
+        // This comes first, because a guest is unknown in another cluster, and would end its mount.
+        HomeCluster::must_be(self.identity.cluster(), request.metadata())?;
         let (who, rights) = caller.standing()?;
         let (outgoing, sent) = outgoing(match &caller.role {
             Role::Limited(account) => account.answers.clone(),

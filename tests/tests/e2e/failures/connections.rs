@@ -7,7 +7,7 @@ use baton_proto::{Addressee, PutSlice, SlicesClient, SnapshotRequest, Summed};
 use baton_tests::harness::{Cluster, Delay, Mount, Process, baton, eventually, folder, free_address, operator, random};
 use rustix::process::Signal;
 use std::fs::File;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::time::{Duration, Instant};
 
 const MIB: usize = 1 << 20;
@@ -89,4 +89,28 @@ fn a_mount_does_not_move_to_a_near_node_without_a_leader() {
     std::thread::sleep(Duration::from_secs(6));
     let said = mount.process().said();
     assert!(said.contains("connected to") && !said.contains(&format!("connected to {near}")), "{said}");
+}
+
+/// A new cluster gives out the same inode numbers again.
+#[test]
+fn an_open_file_of_a_lost_cluster_reaches_no_file_of_a_new_one_at_the_same_addresses() {
+    let mut cluster = Cluster::start();
+    let options = ["-o", "durable=op,soft,timeo=2"];
+    let mut old = Mount::start_with(&cluster.addresses(), &options);
+    let log = File::create(old.path("log")).unwrap();
+    let number = log.metadata().unwrap().ino();
+    cluster.kill_all();
+    cluster.ids().into_iter().for_each(|id| cluster.wipe(id));
+    cluster.start_all();
+
+    let new = Mount::start_with(&cluster.addresses(), &["-o", "durable=op"]);
+    std::fs::write(new.path("restored"), "precious").unwrap();
+    assert_eq!(std::fs::metadata(new.path("restored")).unwrap().ino(), number);
+    eventually("the old mount has met a new node", Duration::from_secs(30), || {
+        let said = old.process().said();
+        (said.contains("another cluster") || said.contains("a new session begins")).then_some(())
+    });
+    let outcome = log.write_all_at(b"line", 0).map_err(|error| error.kind());
+    assert_eq!(std::fs::read_to_string(new.path("restored")).unwrap(), "precious");
+    assert_eq!(outcome, Err(std::io::ErrorKind::TimedOut));
 }
