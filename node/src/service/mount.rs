@@ -22,7 +22,6 @@ impl Mount for MountService {
 
     async fn session(&self, request: Request<Streaming<v1::ToNode>>) -> Result<Response<Self::SessionStream>, Status> {
         let caller = Caller::of(request.extensions())?;
-        // This comes first, because a guest is unknown in another cluster, and would end its mount.
         HomeCluster::must_be(self.identity.cluster(), request.metadata())?;
         let (who, rights) = caller.standing()?;
         let (outgoing, sent) = outgoing(match &caller.role {

@@ -237,6 +237,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_second_connection_goes_where_the_first_one_went_whatever_the_name_means_by_then() {
+        let [(first, earlier), (_closed, later)] = [port(), port()];
+        let (_listener, reached) = (first.listen(2).unwrap(), Arc::new(OnceLock::new()));
+        let limits = Limits { ping_after: CONNECT_TIMEOUT, patience: CONNECT_TIMEOUT };
+        for name in [earlier, later] {
+            let connector = Connector::new(&name.to_string(), limits, &Credentials::plaintext());
+            assert!(Connector { reached: Some(reached.clone()), ..connector }.connect().await.is_ok(), "{name}");
+        }
+    }
+
+    #[tokio::test]
     async fn a_host_is_reached_at_its_only_address_that_answers() {
         let [(_closed, refuses), (full, is_silent), (open, answers)] = [port(), port(), port()];
         let _listeners = [full.listen(0).unwrap(), open.listen(1).unwrap()];

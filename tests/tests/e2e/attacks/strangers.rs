@@ -112,7 +112,8 @@ fn tap(to: String, flip: usize) -> (String, Arc<Mutex<Vec<u8>>>) {
 
 #[test]
 fn a_man_in_the_middle_reads_and_changes_nothing() {
-    for (options, flip) in [(&[][..], 100_000), (&["--plaintext"], usize::MAX)] {
+    // Without TLS, the checksums find the bit: once on its way to the node, and once on its way back.
+    for (options, flip) in [(&[][..], 100_000), (&["--plaintext"], 100_000), (&["--plaintext"], 450_000)] {
         let mut cluster = Cluster::plan(&[folder("node")]);
         cluster.tell(1, options);
         cluster.restart(1);

@@ -95,7 +95,7 @@ fn a_mount_does_not_move_to_a_near_node_without_a_leader() {
 #[test]
 fn an_open_file_of_a_lost_cluster_reaches_no_file_of_a_new_one_at_the_same_addresses() {
     let mut cluster = Cluster::start();
-    let options = ["-o", "durable=op,soft,timeo=2"];
+    let options = ["-o", "durable=op,soft,timeout=2"];
     let mut old = Mount::start_with(&cluster.addresses(), &options);
     let log = File::create(old.path("log")).unwrap();
     let number = log.metadata().unwrap().ino();
