@@ -266,7 +266,7 @@ impl MountMachine {
         self.calls.parked.extend(waited);
         // A rename may wait for something else too, and cannot tell afterwards whether it moves a lost file.
         let is_later =
-            |id, running: &Running| running.renames() || self.calls.parked.contains(&id) && !running.only_reads();
+            |id, running: &Running| running.renames() || (self.calls.parked.contains(&id) && !running.only_reads());
         let failing = self.calls.iter().filter(|(id, running)| !unsaved.is_empty() && is_later(*id, running));
         let failing = failing.map(|(id, _)| id).collect();
         (unsaved, failing)

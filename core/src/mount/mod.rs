@@ -265,7 +265,7 @@ impl MountMachine {
 
     /// Takes a program's call the general way.
     fn run(&mut self, id: CallId, mut running: Running) {
-        running.follows_loss = self.delegations.losses.are_there();
+        running.follows_loss = !self.delegations.losses.is_empty();
         self.calls.begin(id, running);
         self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));
         self.go_on(id, |_| Next::Run);

@@ -70,13 +70,10 @@ fn act(flow: &mut Flow<'_>, op: &Op) -> Step<Answer> {
 }
 
 /// Looks up the objects that a rename moves, so that the mount can refuse to publish an incomplete one. The kernel may
-/// have looked them up before the loss. The rename itself reports a missing name.
+/// have looked them up before the loss.
 fn rename_after_loss(flow: &mut Flow<'_>, rename: &Rename) -> Step<Answer> {
     for (dir, name) in rename.sources() {
-        match flow.ask(Lookup { dir, name: LookupName::Name(name.clone()) }) {
-            Ok(_) | Err(Halt::Errno(_)) => {}
-            halt => return halt,
-        }
+        flow.ask(Lookup { dir, name: LookupName::Name(name.clone()) })?;
     }
     flow.act(rename.clone())
 }

@@ -13,8 +13,9 @@ pub(crate) enum Report {
     Close,
     /// The next write fails.
     Write,
-    /// The next link and the next rename fail, because they would publish an incomplete file. git tries both in turn.
+    /// The next link fails, because it would publish an incomplete file.
     Link,
+    /// The next rename fails too, because git tries one after a failed link.
     Rename,
 }
 
@@ -31,8 +32,8 @@ impl Losses {
         }
     }
 
-    pub(crate) fn are_there(&self) -> bool {
-        !self.0.is_empty()
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(crate) fn has(&self, ino: Ino, report: Report) -> bool {

@@ -130,7 +130,7 @@ impl Delegations {
 
     /// Notes that a name may refer to this object. Without the hint, a change of the name is refused at first.
     pub(super) fn hint(&mut self, dir: Ino, name: &Name, ino: Ino) {
-        if !self.records.holds(dir) && self.records.holds(ino) || self.losses.has(ino, Report::Rename) {
+        if (!self.records.holds(dir) && self.records.holds(ino)) || self.losses.has(ino, Report::Rename) {
             self.hints.retain(|hint| (hint.0, &hint.1, hint.2) != (dir, name, ino));
             self.hints.truncate(HINTS_MAX - 1);
             self.hints.push_front((dir, name.clone(), ino));
