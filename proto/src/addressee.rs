@@ -24,7 +24,7 @@ impl Addressee {
         self.headers().for_each(|(name, number)| _ = headers.insert(name, number.into()));
     }
 
-    /// Fails if a request names another addressee. Older nodes, and mounts' requests for slices, name none.
+    /// Fails if a request names another addressee. Older nodes name none.
     pub fn must_be_meant(self, headers: &MetadataMap) -> Result<(), Status> {
         let differs = |(name, own)| headers.get(name).is_some_and(|meant| *meant != MetadataValue::from(own));
         if self.headers().any(differs) {
@@ -48,7 +48,7 @@ impl HomeCluster {
         match (headers.get(CLUSTER), own) {
             (Some(_), None) => Err(Status::unavailable("it has not joined a cluster yet")),
             (Some(home), Some(own)) if *home != MetadataValue::from(own.0) => Err(Status::failed_precondition(
-                "it belongs to another cluster. If the cluster was made anew, mount again",
+                "it belongs to another cluster. If the cluster was made anew, end this mount or command and start it again",
             )),
             _ => Ok(()),
         }

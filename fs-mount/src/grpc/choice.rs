@@ -33,8 +33,8 @@ pub(super) struct Known {
     /// The cluster's other nodes, as last listed by a node that knows its leader. Nodes may have come and gone since
     /// the start.
     learned: Mutex<Vec<String>>,
-    /// The first cluster that a node has named.
-    pub(super) home: OnceLock<HomeCluster>,
+    /// The first cluster that had a leader. The last node of a lost cluster must not bind a new mount.
+    home: OnceLock<HomeCluster>,
 }
 
 impl Known {
@@ -47,11 +47,13 @@ impl Known {
         self.told.iter().chain(learned.iter()).cloned().collect()
     }
 
+    pub(super) fn home(&self) -> Option<HomeCluster> {
+        self.home.get().copied()
+    }
+
     fn learn(&self, status: &v1::StatusReply) {
-        if let Some(cluster) = status.cluster {
+        if let (Some(cluster), Some(_)) = (status.cluster, status.leader) {
             self.home.get_or_init(|| HomeCluster(ClusterId(cluster)));
-        }
-        if status.leader.is_some() {
             let listed = status.nodes.iter().map(|node| &node.address).filter(|address| !address.is_empty());
             let others = listed.filter(|address| !self.told.contains(address)).take(NODES_MAX).cloned();
             *unpoisoned(self.learned.lock()) = others.collect();
@@ -103,7 +105,7 @@ pub(super) async fn find_better(
         known.learn(&status);
         let better = if status.leader.is_none() {
             let others = known.all().into_iter().filter(|other| other != address);
-            one_with_a_leader(others, &status, me).await
+            one_with_a_leader(others, status.node, known.home(), me).await
         } else if moves != Moves::Never && (looks.is_multiple_of(SELDOM) || led.is_some_and(|led| led != status.leader))
         {
             better_than(&status, here, address, me).await
@@ -117,19 +119,21 @@ pub(super) async fn find_better(
     }
 }
 
-/// Returns the first of these nodes that knows a leader of the present node's cluster. An answer that names the present
-/// node as leader does not count, because that node has just said that it knows no leader.
+/// Returns the first of these nodes that knows a leader, in the mount's cluster if it has one. An answer that names the
+/// node `but` as leader does not count, because that node has just said that it knows no leader.
 async fn one_with_a_leader(
     addresses: impl Iterator<Item = String>,
-    here: &v1::StatusReply,
+    but: u64,
+    home: Option<HomeCluster>,
     me: &Credentials,
 ) -> Option<String> {
-    let (mut asked, but, cluster) = (tokio::task::JoinSet::new(), here.node, here.cluster);
+    let mut asked = tokio::task::JoinSet::new();
     for address in addresses {
         let me = me.clone();
         asked.spawn(async move {
             let channel = connect(&address, &me).await.ok()?;
-            let status = status_of(channel).await.filter(|there| cluster.is_none() || there.cluster == cluster)?;
+            let is_at_home = |there: &v1::StatusReply| home.is_none_or(|home| there.cluster == Some(home.0.0));
+            let status = status_of(channel).await.filter(is_at_home)?;
             let leads = |node: &&v1::NodeStatus| Some(node.id) == status.leader && node.id != but;
             let leader = status.nodes.iter().find(leads)?;
             // This mount may not be able to reach the leader at its listed address. So the listed address is used only
@@ -153,7 +157,7 @@ async fn better_than_follower(
     me: &Credentials,
 ) -> Option<String> {
     status.leader.filter(|leader| *leader != status.node)?;
-    better_than(status, way_to(channel).await?, address, me).await
+    better_than(status, way_to(channel, status.cluster).await?, address, me).await
 }
 
 async fn better_than(status: &v1::StatusReply, here: Duration, address: &str, me: &Credentials) -> Option<String> {
@@ -163,7 +167,7 @@ async fn better_than(status: &v1::StatusReply, here: Duration, address: &str, me
     let mut nearest: Option<(Duration, String)> = None;
     for node in others.filter(|node| node.address != address && (is_leader(node) || here > FAR)) {
         let Ok(channel) = connect(&node.address, me).await else { continue };
-        let Some(there) = way_to(channel.clone()).await else { continue };
+        let Some(there) = way_to(channel.clone(), status.cluster).await else { continue };
         // Believe that a node leads only if the node reports that itself.
         if is_leader(node)
             && there < here + FAR
@@ -179,12 +183,13 @@ async fn better_than(status: &v1::StatusReply, here: Duration, address: &str, me
     nearest.filter(|(there, _)| !at_leader || *there * 2 < here).map(|(_, address)| address)
 }
 
-/// Returns the distance of a node: the shortest of a few round trips. A node that knows no leader has none.
-async fn way_to(channel: Channel) -> Option<Duration> {
+/// Returns the distance of a node: the shortest of a few round trips. A node of another cluster, or without a leader,
+/// has none.
+async fn way_to(channel: Channel, cluster: Option<u64>) -> Option<Duration> {
     let mut shortest = Duration::MAX;
     for _ in 0..3 {
         let began = Instant::now();
-        status_of(channel.clone()).await?.leader?;
+        status_of(channel.clone()).await.filter(|there| there.cluster == cluster)?.leader?;
         shortest = shortest.min(began.elapsed());
     }
     Some(shortest)

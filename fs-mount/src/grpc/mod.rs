@@ -45,14 +45,14 @@ impl GrpcLink {
     pub fn start(client: &Arc<Client>, options: GrpcOptions) -> std::io::Result<Arc<GrpcLink>> {
         let running = Builder::new_multi_thread().worker_threads(1).thread_name("baton-link").enable_all().build()?;
         let runtime = running.handle().clone();
-        let (line, bulk) = (Arc::<Line>::default(), Arc::<Bulk>::default());
-        let slices = Slices::new(bulk.clone(), options.cache_bytes, runtime.clone());
-        let link = Arc::new(GrpcLink { line: line.clone(), slices, _running: running });
-        client.set_link(link.clone());
         // A user at a socket would be somebody else with a guest's key, and could not take the session along.
         let stays = !options.credentials.is_operator() && options.addresses.iter().all(|address| is_socket(address));
         let me = if stays { Credentials::default() } else { options.credentials };
         let known = Arc::new(Known::new(options.addresses));
+        let (line, bulk) = (Arc::<Line>::default(), Arc::new(Bulk::new(known.clone())));
+        let slices = Slices::new(bulk.clone(), options.cache_bytes, runtime.clone());
+        let link = Arc::new(GrpcLink { line: line.clone(), slices, _running: running });
+        client.set_link(link.clone());
         runtime.spawn(Connector { client: Arc::downgrade(client), line, bulk, known, me, moves: options.moves }.run());
         Ok(link)
     }

@@ -1,5 +1,6 @@
 //! Carries slices between a mount and its node, on a connection of their own.
 
+use super::choice::Known;
 use crate::link::{OnParts, OnPlaced};
 use crate::poison::unpoisoned;
 use crate::prefetched::{Claim, Prefetched};
@@ -93,16 +94,24 @@ impl Slices {
 }
 
 /// The connection that carries slices to the mount's present node.
-#[derive(Default)]
-pub(super) struct Bulk(Mutex<Option<Channel>>);
+pub(super) struct Bulk {
+    channel: Mutex<Option<Channel>>,
+    known: Arc<Known>,
+}
 
 impl Bulk {
-    pub(super) fn set(&self, channel: Option<Channel>) {
-        *unpoisoned(self.0.lock()) = channel;
+    pub(super) fn new(known: Arc<Known>) -> Bulk {
+        Bulk { channel: Mutex::default(), known }
     }
 
+    pub(super) fn set(&self, channel: Channel) {
+        *unpoisoned(self.channel.lock()) = Some(channel);
+    }
+
+    /// Returns a client for the mount's own cluster. The channel dials again after a loss, and
+    /// another cluster may have come to its address.
     fn client(&self) -> Option<SlicesClient> {
-        unpoisoned(self.0.lock()).clone().map(SlicesClient::new)
+        unpoisoned(self.channel.lock()).clone().map(|channel| SlicesClient::new(channel).only_in(self.known.home()))
     }
 }
 

@@ -120,11 +120,11 @@ impl Connector {
                     tracing::debug!(%address, "no stream to the node: {why}");
                     // Warn once, after every address has failed: a person may be waiting.
                     in_vain += 1;
-                    if let NotConnected::Refused(why) = &why
-                        && refusal.replace(why.clone()).is_none()
-                        && self.has_session()
-                    {
-                        tracing::warn!("the node at {address} refuses this mount: {why}");
+                    if let NotConnected::Refused(why) = &why {
+                        if refusal.is_none() && self.has_session() && !self.line.is_closing() {
+                            tracing::warn!("the node at {address} refuses this client: {why}");
+                        }
+                        refusal = Some(why.clone());
                     }
                     if in_vain >= known.len()
                         && let Some(refusal) = &refusal
@@ -190,7 +190,7 @@ impl Connector {
             .max_decoding_message_size(MESSAGE_MAX)
             .max_encoding_message_size(MESSAGE_MAX);
         let mut request = Request::new(UnboundedReceiverStream::new(queued));
-        if let Some(home) = self.known.home.get() {
+        if let Some(home) = self.known.home() {
             home.put_in(request.metadata_mut());
         }
         // The node opens its side of the stream at once, before any message.
@@ -207,7 +207,7 @@ impl Connector {
             Moves::AtOnce if self.line.was_open.load(Ordering::SeqCst) => Moves::Later,
             moves => moves,
         };
-        self.bulk.set(Some(bulk));
+        self.bulk.set(bulk);
         self.line.begin(outgoing);
         client.drive(Input::Linked);
         tracing::info!("connected to {address}");
@@ -239,8 +239,6 @@ impl Connector {
             }
         }
         self.line.end();
-        // The channel would dial again, and another cluster may come to that address.
-        self.bulk.set(None);
         client.drive(Input::Unlinked);
         tracing::info!("the connection to {address} ended");
         outcome

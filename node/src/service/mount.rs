@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status, Streaming};
 pub(crate) struct MountService {
     pub(crate) node: NodeHandle,
     pub(crate) identity: Identity,
-    pub(crate) cluster: Vec<PublicKey>,
+    pub(crate) keys: Vec<PublicKey>,
 }
 
 #[tonic::async_trait]
@@ -30,7 +30,7 @@ impl Mount for MountService {
         });
         tokio::spawn(listen(self.node.clone(), (caller, who), request.into_inner(), outgoing));
         let mut response = Response::new(sent);
-        Standing { rights, cluster: self.cluster.clone() }.put_in(response.metadata_mut());
+        Standing { rights, cluster: self.keys.clone() }.put_in(response.metadata_mut());
         Ok(response)
     }
 }

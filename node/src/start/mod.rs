@@ -128,7 +128,7 @@ async fn run(
     };
     let services = Services {
         access: AccessService { node: node.clone(), cluster: credentials.cluster(), admitting: Default::default() },
-        mount: MountService { node: node.clone(), identity: identity.clone(), cluster: credentials.cluster() },
+        mount: MountService { node: node.clone(), identity: identity.clone(), keys: credentials.cluster() },
         peers: PeersService { identity: identity.clone(), peers: peers.clone(), events: events.clone(), state },
         slices: SlicesService::new(identity.clone(), own.clone(), slices.clone(), node.meter().clone()),
         admin: AdminService { node: node.clone(), about },
