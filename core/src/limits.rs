@@ -168,9 +168,11 @@ pub const DELEGATED_NAMES_MIN: usize = 131_072;
 pub const JOURNAL_COMMANDS_MAX: usize = 4_096;
 pub const JOURNAL_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The free space that disks need for mounts to work ahead (bytes). A mount hears of a full disk a second or two late,
-/// and all writes that it has accepted until then must still fit.
+/// The free space that disks need for mounts to work ahead (bytes), beyond the latest writes. A mount hears of a full
+/// disk only with the next renewal of its lease, and all writes that it has accepted until then must still fit.
 pub const ROOM_TO_WORK_AHEAD: u64 = 2 * 1024 * 1024 * 1024;
+/// The time after which the leader knows of a change in a disk's free space, in microseconds.
+pub const SPACE_KNOWN_WITHIN_US: u64 = 4_000_000;
 
 /// The longest write that a mount makes ahead, or merges from shorter ones. It travels inside its command if no slice
 /// can be stored for it.

@@ -74,7 +74,7 @@ impl Step for Write {
 }
 
 impl WriteData {
-    fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         match self {
             WriteData::Inline(bytes) => bytes.len() as u64,
             WriteData::Slice(slice) => u64::from(slice.len),

@@ -15,18 +15,18 @@
 //! * a revocation first waits for the objects' tokens ([`Revocation`]).
 
 use super::admission::Admission;
+use super::filling::{Filling, has_room};
 use super::questions::{Asker, Question, WAITING_MAX};
 use super::revocation::Revocation;
 use super::tokens::Tokens;
-use crate::limits::{DELEGATED_AT_ONCE, DELEGATION_LEASE_US, REPLICAS, ROOM_TO_WORK_AHEAD};
+use crate::limits::{DELEGATED_AT_ONCE, DELEGATION_LEASE_US};
 use crate::meta::{Key, Store, Terms, Value};
 use crate::node::consensus::TICK_US;
 use crate::node::here::Here;
 use crate::node::outbox::Outbox;
 use crate::protocol::{Item, ToPeer};
-use crate::replicas::enough_replicas;
 use crate::session::ToMount;
-use crate::types::{AccessChange, Ino, NodeId, Numbers, Principal, SessionId, Space};
+use crate::types::{AccessChange, Ino, Numbers, Principal, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -45,6 +45,7 @@ pub(super) struct Holders {
     blocked: Vec<(Question, Ino)>,
     /// The guests that get no lease because they are about to be restricted, each with the time of that.
     winding_down: BTreeMap<Principal, u64>,
+    filling: Filling,
     ticked: u64,
 }
 
@@ -128,8 +129,8 @@ impl Holders {
         let Some(session) = session else { return Terms::default() };
         let holder = self.of(session, here.mono());
         (holder.renewed, holder.way, holder.silent) = (here.mono(), Some(question.asker), 0);
-        let view = here.state.read();
-        let has_room = has_room(&view.spaces, here.consensus.voters(), &here.consensus.members().staying());
+        let (view, needed) = (here.state.read(), self.filling.needs(here.state.written()));
+        let has_room = has_room(&view.spaces, needed, here.consensus.voters(), &here.consensus.members().staying());
         Terms {
             lasts: if has_room && !self.winding_down.contains_key(&question.who) { DELEGATION_LEASE_US } else { 0 },
             date: here.date.now(),
@@ -224,6 +225,7 @@ impl Holders {
         // A pause of this node is no silence of a mount.
         let passed = (now - std::mem::replace(&mut self.ticked, now)).min(2 * TICK_US);
         let (sessions, delegations) = (here.state.sessions(), here.state.read().delegations.clone());
+        self.filling.tick(here.state.written(), now);
         self.winding_down.retain(|_, at| now < *at + WIND_DOWN_US);
         self.holders.retain(|session, _| sessions.contains_key(session) || delegations.0.contains_key(session));
         for &session in delegations.0.keys() {
@@ -244,32 +246,5 @@ impl Holders {
             }
         }
         items
-    }
-}
-
-/// Whether the log and new slices are sure to find room, by the reports of the nodes that are there.
-fn has_room(spaces: &BTreeMap<NodeId, Space>, voters: &[NodeId], keepers: &[NodeId]) -> bool {
-    let with = |nodes: &[NodeId], free: u64| {
-        nodes.iter().filter_map(|node| spaces.get(node)).filter(|space| space.free >= free).count()
-    };
-    // If a disk is short of room, the others must suffice even after the loss of one more.
-    let suffice = |nodes, least: usize, spare| with(nodes, ROOM_TO_WORK_AHEAD) >= least.max(with(nodes, 0).min(spare));
-    let majority = voters.len() / 2 + 1;
-    suffice(voters, majority, majority + 1) && suffice(keepers, enough_replicas(keepers.len()), REPLICAS + 1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nobody_works_ahead_if_a_full_voter_leaves_no_spare_one() {
-        let nodes = [1, 2, 3, 4, 5].map(NodeId);
-        let space = |free| Space { total: 1 << 40, free };
-        let mut spaces = BTreeMap::from(nodes.map(|node| (node, space(ROOM_TO_WORK_AHEAD))));
-        spaces.insert(nodes[2], space(0));
-        assert!(!has_room(&spaces, &nodes[..3], &nodes[..2]) && has_room(&spaces, &nodes, &nodes[..2]));
-        spaces.remove(&nodes[2]);
-        assert!(has_room(&spaces, &nodes[..3], &nodes[..2]), "a node that is gone causes no refusal");
     }
 }

@@ -31,6 +31,7 @@ mod admit;
 mod answer;
 mod copies;
 mod edges;
+mod filling;
 mod give_way;
 mod handover;
 mod holders;

@@ -185,6 +185,9 @@ impl State {
             self.end_session(id);
             return Outcome::Gone;
         }
+        if let (Op::Write(write), Reply::Done(_)) = (op.plain(), &reply) {
+            self.written += write.data.len();
+        }
         let acked = self.taken_for_acked(id, number, acked);
         if let Some(session) = self.sessions.get_mut(&id) {
             session.record(reply.clone(), acked);

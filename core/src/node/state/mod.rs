@@ -63,6 +63,8 @@ pub(super) struct State {
     watching: Watching,
     /// The number of commands applied since the process started, by kind.
     counts: BTreeMap<&'static str, u64>,
+    /// The bytes of all writes that were applied since the process started.
+    written: u64,
     /// The versions that this build speaks. The node stops if any other comes into force.
     speaks: Speaks,
     /// The same on every node: see [`Config`](super::Config).
@@ -96,6 +98,7 @@ impl State {
             freezing: BTreeSet::new(),
             watching: Watching::starting_after(stored.0),
             counts: BTreeMap::new(),
+            written: 0,
             speaks,
             extents_at_once,
         }
@@ -201,6 +204,10 @@ impl State {
     /// Returns the number of commands applied since the process started, by kind.
     pub(super) fn counts(&self) -> &BTreeMap<&'static str, u64> {
         &self.counts
+    }
+
+    pub(super) fn written(&self) -> u64 {
+        self.written
     }
 
     /// Whether a command was applied already, or its session is over.

@@ -199,6 +199,35 @@ fn growth_is_refused_when_no_majority_has_room() {
 }
 
 #[test]
+fn no_mount_works_ahead_while_the_latest_writes_may_have_taken_the_room() {
+    use crate::limits::{ROOM_TO_WORK_AHEAD, SLICE_MAX};
+    use crate::meta::ops::{GetTerms, Mknod, SliceRef, Write, WriteAt, WriteData};
+    let mut cluster = Cluster::delegating();
+    let (leader, nodes) = (cluster.leader(), Vec::from_iter(cluster.peers.keys().copied()));
+    let session = cluster.greet(leader);
+    let gives_lease = |cluster: &mut Cluster| {
+        let space = Space { total: 1 << 40, free: ROOM_TO_WORK_AHEAD + SLICE_MAX as u64 };
+        cluster.peers.values_mut().for_each(|peer| peer.inbox.push(Input::Space(space)));
+        cluster.pass(2_500_000);
+        cluster.mounts.clear();
+        cluster.mount_says(leader, ToNode::Ask { id: 1, cred: Cred::ROOT, query: GetTerms {}.into(), keep: false });
+        let terms = cluster.mounts.iter().find_map(|(_, _, message)| match message {
+            ToMount::Answer { reply: Reply::Done(Answer::Terms(terms)), .. } => Some(terms),
+            _ => None,
+        });
+        terms.expect("the leader answers").lasts > 0
+    };
+    assert!(gives_lease(&mut cluster));
+    let file = Mknod { dir: Ino::ROOT, name: Name::first(), kind: crate::types::Kind::File, mode: 0o666, rdev: 0 };
+    let data = WriteData::Slice(SliceRef { id: SliceId { session, number: 1 }, len: SLICE_MAX as u32, nodes });
+    let write = Write { ino: Ino(2), at: WriteAt::End, data, kill_suid: false };
+    let commands =
+        [(1, file.into()), (2, write.into())].map(|(number, op)| Command { op, ..Cluster::mkdir(session, number) });
+    cluster.mount_says(leader, ToNode::Commands(commands.into()));
+    assert_eq!([gives_lease(&mut cluster), gives_lease(&mut cluster)], [false, true]);
+}
+
+#[test]
 fn an_append_is_acknowledged_only_when_it_is_on_disk() {
     let mut cluster = Cluster::formed();
     let (leader, follower) = (cluster.leader(), cluster.follower());
