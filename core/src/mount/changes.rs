@@ -11,7 +11,7 @@
 use super::MountMachine;
 use super::call::{Call, CallId, Done, Running, Thread};
 use super::delegations::{Change, Outcome, Report};
-use super::io::{Durable, Output};
+use super::io::{Durable, Output, SliceFault};
 use super::kernel::{FEW_LEAVING, Keeps};
 use super::layouts::Layouts;
 use super::read_ahead::room;
@@ -19,7 +19,7 @@ use super::under_way::{JOURNAL, LOADING, RENEWAL};
 use crate::meta::Op;
 use crate::meta::ops::{GetTerms, Write, WriteData};
 use crate::session::Reply;
-use crate::types::{Cred, Errno, Ino, Object};
+use crate::types::{Cred, Errno, Ino, NodeId, Object, SliceId};
 
 impl MountMachine {
     /// Goes on with a call that needs a command or a slice.
@@ -216,6 +216,15 @@ impl MountMachine {
             now,
             &mut self.out,
         );
+    }
+
+    /// Takes the outcome of storing a slice of the journal. On full disks the bytes go through the log and use up its
+    /// reserve, so the mount accepts no more of them.
+    pub(super) fn uploaded(&mut self, id: SliceId, outcome: Result<Vec<NodeId>, SliceFault>) {
+        if outcome == Err(SliceFault::Full) {
+            self.delegations.lease.disks_are_full(self.now);
+        }
+        self.journal.uploaded(id, outcome, self.now);
     }
 
     pub(super) fn replied(&mut self, replies: Vec<(u64, Reply)>) {

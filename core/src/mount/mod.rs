@@ -173,7 +173,7 @@ impl MountMachine {
             Input::Linked => self.session.linked(now, &mut self.out),
             Input::Unlinked => self.session.unlinked(),
             Input::Node(message) => self.node_says(message),
-            Input::Put { call: JOURNAL, id, outcome } => self.journal.uploaded(id, outcome, now),
+            Input::Put { call: JOURNAL, id, outcome } => self.uploaded(id, outcome),
             Input::Put { call, id, outcome } => self.go_on(call, |running| running.slice_stored(id, outcome, now)),
             Input::Got { call, outcome } => self.parts_came(call, outcome),
             Input::Groups { call, groups } => self.go_on(call, |running| running.groups_came(groups)),

@@ -1,5 +1,6 @@
 //! The lease under which the mount uses its delegations, and the cluster's date, which comes with it.
 
+use crate::limits::SPACE_KNOWN_WITHIN_US;
 use crate::meta::Terms;
 use crate::mount::copies::lease_end;
 use crate::mount::date::Date;
@@ -15,6 +16,8 @@ pub(crate) struct Lease {
     pub(crate) terms: Terms,
     asked: u64,
     is_asking: bool,
+    /// The time until which the leader may give leases although the disks are full.
+    refused_until: u64,
     date: Date,
     stamper: Stamper,
 }
@@ -34,10 +37,16 @@ impl Lease {
     pub(super) fn came(&mut self, terms: Terms, now: u64) -> bool {
         let was_over =
             terms.date.as_nanos().abs_diff(self.terms.date.as_nanos()) > u128::from(self.terms.lasts) * 1_000;
-        (self.until, self.is_asking) = (lease_end(self.asked, terms.lasts), false);
+        let lasts = if now < self.refused_until { 0 } else { terms.lasts };
+        (self.until, self.is_asking) = (lease_end(self.asked, lasts), false);
         self.terms = terms;
         self.date.came(terms.date, self.asked, now);
         was_over
+    }
+
+    /// Ends the lease, because the nodes have refused a slice for lack of room.
+    pub(crate) fn disks_are_full(&mut self, now: u64) {
+        (self.until, self.refused_until) = (self.until.min(now), now + SPACE_KNOWN_WITHIN_US);
     }
 
     /// Notes a timestamp that a program has seen. Its later changes get later ones, as `make` expects.

@@ -348,6 +348,20 @@ fn a_rename_that_waits_for_another_holder_fails_with_the_lost_writes() {
 }
 
 #[test]
+fn a_mount_accepts_no_more_writes_after_a_slice_has_found_no_room() {
+    for (fault, goes_on) in [(SliceFault::Unreachable, true), (SliceFault::Full, false)] {
+        let (mut s, data) = (Script::with_a_new_file(), Bytes::from(vec![0; 100_000]));
+        s.call(Call::Write { ino: FILE, at: WriteAt::End, data, kill_suid: false, mapped: false });
+        s.wait(300_000);
+        let put = |output: &Output| if let Output::Put { call, id, .. } = *output { Some((call, id)) } else { None };
+        let (call, id) = s.out.iter().find_map(put).expect("the write is stored as a slice");
+        s.give(Input::Put { call, id, outcome: Err(fault) });
+        s.grant_terms(0);
+        assert_eq!(s.writes_ahead(), goes_on);
+    }
+}
+
+#[test]
 fn an_orphan_is_not_freed_before_its_writes_are_applied() {
     let mut s = Script::with_an_orphan();
     assert!(s.writes_ahead());
