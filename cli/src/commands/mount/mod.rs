@@ -259,10 +259,14 @@ pub(crate) fn leave(client: &Client, mountpoint: &Path, take_signal: impl Fn() -
     }
     let is_settled = client.settle();
     client.say_goodbye();
-    is_settled.then_some(()).ok_or_else(|| {
-        Failure::Unreachable(format!(
-            "changes in {} that were not synced may be lost: the cluster did not confirm them",
-            mountpoint.display()
-        ))
-    })
+    if is_settled {
+        return Ok(());
+    }
+    let at = mountpoint.display();
+    let loss = Failure::Unreachable(format!(
+        "changes in {at} that were not synced may be lost: the cluster did not confirm them"
+    ));
+    // Another failure may take the place of this one.
+    loss.tell();
+    Err(Failure::Told(loss.code()))
 }

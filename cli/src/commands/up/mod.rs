@@ -149,10 +149,14 @@ fn page(nodes: &[NodeHandle], mounts: &[Mount], on: tokio::runtime::Handle) -> i
 /// Returns when it is time to end: at a signal, or when all mounts are gone.
 fn wait(mounts: &[Mount], cluster: &[Node], tell: &Sender<Event>, told: &Receiver<Event>) -> Result<(), Failure> {
     for (at, mount) in mounts.iter().enumerate() {
-        let (watched, tell) = (mount.mounted.clone(), tell.clone());
+        let (watched, client, tell) = (mount.mounted.clone(), mount.client.clone(), tell.clone());
         std::thread::spawn(move || {
             let _ended = watched.join();
             let _gone = tell.send(Some(at));
+            // The other mounts may stay for long, and would wait for this one's locks. `leave` reports a loss.
+            client.drain(Duration::MAX);
+            client.settle();
+            client.say_goodbye();
         });
     }
     let mut gone = 0;

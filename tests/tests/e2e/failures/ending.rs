@@ -1,7 +1,7 @@
 //! A mount that hangs can be ended, and its programs come free.
 
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, Net, eventually, folder, sh, sized};
+use baton_tests::harness::{Cluster, Mount, Net, Up, eventually, folder, is_root, sh, sized};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
@@ -200,4 +200,19 @@ fn works(folder: &Path) -> std::io::Result<()> {
     fine(std::fs::rename(&one, &two))?;
     fine(std::fs::read(&two).map(drop))?;
     fine(std::fs::remove_file(&two))
+}
+
+#[test]
+fn baton_up_frees_the_locks_of_a_mount_that_was_ended_by_force() {
+    if !is_root() {
+        return;
+    }
+    let up = Up::start(&folder("data"), 2);
+    let held = File::create(up.dir(0).join("file")).unwrap();
+    held.lock().unwrap();
+    let wanted = File::open(up.dir(1).join("file")).unwrap();
+    assert!(wanted.try_lock().is_err());
+    // The open file keeps the mount in its place, but its connection is aborted.
+    let _busy = rustix::mount::unmount(up.dir(0), rustix::mount::UnmountFlags::FORCE);
+    eventually("the lock is free", Duration::from_secs(30), || wanted.try_lock().ok());
 }
