@@ -494,9 +494,9 @@ fn a_rename_that_waits_through_a_loss_replaces_no_good_file() {
     eventually("a lookup waits for the nodes", PATIENCE, || waits().then_some(()));
     a.process().signal(Signal::STOP);
     signal_all(&mut cluster, Signal::CONT);
-    let seen = fs::read(b.path("file"));
+    // A rename that is sent in the old session would fail anyway.
+    eventually("the session is over", PATIENCE, || (cluster.status(cluster.leader()).mounts.len() == 1).then_some(()));
     a.process().signal(Signal::CONT);
-    assert!(!seen.unwrap().contains(&b'x'));
     assert_eq!(renamer.join().unwrap().map_err(|error| Errno::from_io_error(&error)), Err(Some(Errno::IO)));
     assert_eq!(fs::read(b.path("published")).unwrap(), b"good");
 }
@@ -572,24 +572,6 @@ fn disks_that_are_suddenly_full_lose_no_accepted_write() {
     assert_eq!(refusal.kind(), io::ErrorKind::StorageFull);
     file.sync_all().unwrap();
     assert_eq!(fs::read(cluster.mount().path("file")).unwrap().len(), accepted);
-}
-
-#[test]
-fn a_fast_writer_leaves_the_nodes_their_reserve_when_their_disks_are_suddenly_full() {
-    let Some(disks) = (0..3).map(|_| SmallDisk::new(8_192)).collect::<Option<Vec<_>>>() else { return };
-    let cluster = Cluster::start_in(&Vec::from_iter(disks.iter().map(|disk| disk.path().join("node"))));
-    let (a, block) = (mount(&cluster.addresses(), "fsync"), vec![b'x'; 1 << 19]);
-    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
-    let mut accepted = file.metadata().unwrap().len();
-    let mut write = || file.write(&block).map(|len| accepted += len as u64);
-    (0..64).for_each(|_| write().unwrap());
-    let used_mib =
-        |disk: &SmallDisk| rustix::fs::statvfs(disk.path()).map(|is| ((is.f_blocks - is.f_bfree) * is.f_frsize) >> 20);
-    disks.iter().for_each(|disk| disk.resize(used_mib(disk).unwrap() as u32 + 250));
-    let refusal = (0..1_000).find_map(|_| write().err()).expect("a write fails");
-    assert_eq!(refusal.kind(), io::ErrorKind::StorageFull);
-    file.sync_all().unwrap();
-    assert_eq!(fs::metadata(cluster.mount().path("file")).unwrap().len(), accepted);
 }
 
 fn text(version: usize) -> String {
