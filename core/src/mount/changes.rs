@@ -222,7 +222,7 @@ impl MountMachine {
     /// reserve, so the mount accepts no more of them.
     pub(super) fn uploaded(&mut self, id: SliceId, outcome: Result<Vec<NodeId>, SliceFault>) {
         if outcome == Err(SliceFault::Full) {
-            self.delegations.lease.disks_are_full(self.now);
+            self.delegations.lease.end_for_lack_of_room(self.now);
         }
         self.journal.uploaded(id, outcome, self.now);
     }

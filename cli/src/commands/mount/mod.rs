@@ -266,7 +266,7 @@ pub(crate) fn leave(client: &Client, mountpoint: &Path, take_signal: impl Fn() -
     let loss = Failure::Unreachable(format!(
         "changes in {at} that were not synced may be lost: the cluster did not confirm them"
     ));
-    // Another failure may take the place of this one.
+    // The loss is printed now, because the command returns only its first failure.
     loss.tell();
     Err(Failure::Told(loss.code()))
 }

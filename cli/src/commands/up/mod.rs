@@ -153,10 +153,7 @@ fn wait(mounts: &[Mount], cluster: &[Node], tell: &Sender<Event>, told: &Receive
         std::thread::spawn(move || {
             let _ended = watched.join();
             let _gone = tell.send(Some(at));
-            // The other mounts may stay for long, and would wait for this one's locks. `leave` reports a loss.
-            client.drain(Duration::MAX);
-            client.settle();
-            client.say_goodbye();
+            end_session(&client);
         });
     }
     let mut gone = 0;
@@ -180,6 +177,14 @@ fn wait(mounts: &[Mount], cluster: &[Node], tell: &Sender<Event>, told: &Receive
             }
         }
     }
+}
+
+/// Ends the session of a mount that is gone. The other mounts may stay for long, and would wait for its locks. `leave`
+/// reports a loss later.
+fn end_session(client: &Client) {
+    client.drain(Duration::MAX);
+    client.settle();
+    client.say_goodbye();
 }
 
 /// Returns the number of nodes for which the folder was made, or the one that was asked for.

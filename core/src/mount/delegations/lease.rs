@@ -16,7 +16,7 @@ pub(crate) struct Lease {
     pub(crate) terms: Terms,
     asked: u64,
     is_asking: bool,
-    /// The time until which the leader may give leases although the disks are full.
+    /// The mount takes no lease until then, because the leader may not know yet that the disks are full.
     refused_until: u64,
     date: Date,
     stamper: Stamper,
@@ -45,7 +45,7 @@ impl Lease {
     }
 
     /// Ends the lease, because the nodes have refused a slice for lack of room.
-    pub(crate) fn disks_are_full(&mut self, now: u64) {
+    pub(crate) fn end_for_lack_of_room(&mut self, now: u64) {
         (self.until, self.refused_until) = (self.until.min(now), now + SPACE_KNOWN_WITHIN_US);
     }
 
@@ -62,6 +62,18 @@ impl Lease {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_lease_counts_until_the_leader_knows_of_full_disks() {
+        let mut lease = Lease::default();
+        lease.end_for_lack_of_room(1);
+        let is_taken = |now| {
+            assert!(lease.renew(now));
+            lease.came(Terms { lasts: 2_000_000, ..Terms::default() }, now);
+            now < lease.until
+        };
+        assert_eq!([SPACE_KNOWN_WITHIN_US / 2, 1 + SPACE_KNOWN_WITHIN_US].map(is_taken), [false, true]);
+    }
 
     #[test]
     fn a_lease_was_over_if_the_date_has_jumped_in_either_direction() {

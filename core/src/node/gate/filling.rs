@@ -9,7 +9,7 @@ use crate::replicas::enough_replicas;
 use crate::types::{NodeId, Space};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The count of all written bytes at each of the last ticks.
+/// The time of each of the last ticks, and the count of all written bytes at that time.
 #[derive(Default)]
 pub(super) struct Filling(VecDeque<(u64, u64)>);
 
@@ -19,7 +19,7 @@ impl Filling {
         self.0.retain(|(at, _)| now <= at + SPACE_KNOWN_WITHIN_US);
     }
 
-    /// Returns the free space that a node has to report. All replicas may be on one disk, as with `baton up`.
+    /// Returns the free space that each node needs. All replicas may be on one disk, as with `baton up`.
     pub(super) fn needs(&self, written: u64) -> u64 {
         ROOM_TO_WORK_AHEAD + self.0.front().map_or(0, |(_, before)| written - before) * REPLICAS as u64
     }
