@@ -7,7 +7,7 @@ use crate::meta::{Answer, Query};
 use crate::node::io::{Conn, Output};
 use crate::node::state::Denied;
 use crate::protocol::{Item, ToPeer};
-use crate::session::{Reply, ToMount};
+use crate::session::{Command, Reply, ToMount};
 use crate::types::{AccessChange, Cred, Errno, Ino, NodeId, Principal, SessionId};
 use crate::view::Asking;
 
@@ -250,9 +250,24 @@ impl Gate {
         self.questions.sessions.get(&conn).copied()
     }
 
+    /// Notes a new command on the leader. Returns an error if the command asks for an object that others have claimed.
+    pub(in crate::node) fn check_claims(&mut self, command: &Command, here: &Here) -> Option<Errno> {
+        self.claims.taken(command, here);
+        self.claims.refuse(command.session, &command.op).then_some(Errno::EAGAIN)
+    }
+
     /// Notes an applied command, and reclaims the object that it could not use.
-    pub(in crate::node) fn holder_acted(&mut self, session: SessionId, reply: &Reply, here: &Here, out: &mut Outbox) {
+    pub(in crate::node) fn holder_acted(
+        &mut self,
+        (session, number): (SessionId, u64),
+        reply: &Reply,
+        here: &Here,
+        out: &mut Outbox,
+    ) {
         self.holders.hears_from(session);
+        if here.leads() {
+            self.claims.applied(session, number, reply, here);
+        }
         if let Reply::Done(Answer::Delegated(ino)) = *reply
             && here.state.holder(ino) != Some(session)
         {
@@ -283,6 +298,7 @@ impl Gate {
 
     /// Looks after the holders while this node leads. Returns the items to propose.
     pub(in crate::node) fn tick_holders(&mut self, here: &Here, out: &mut Outbox) -> Vec<Item> {
+        self.claims.tick(here);
         self.holders.tick(here, out)
     }
 }

@@ -23,12 +23,13 @@
 //! * Questions: [`questions`] has those that wait, [`quota`] bounds them, and [`answer`] answers them. At a follower,
 //!   listings and lookups wait up to 0.1 s for tokens.
 //! * Delegations: [`holders`] has mounts return them. Questions wait for that. [`handover`] lists the
-//!   copies of a holder's [`offer`], and a [`revocation`] waits for tokens.
+//!   copies of a holder's [`offer`], and a [`revocation`] waits for tokens. [`claims`] give a refused command its turn.
 //! * [`rows`] lists copies for people.
 
 mod admission;
 mod admit;
 mod answer;
+mod claims;
 mod copies;
 mod edges;
 mod filling;
@@ -61,6 +62,7 @@ use crate::session::ToMount;
 use crate::token::Row;
 use crate::types::{Ino, NodeId, Object};
 use admission::Admission;
+use claims::Claims;
 use copies::{Copies, RECALLED_AT_ONCE};
 use holders::Holders;
 use offer::Offer;
@@ -77,6 +79,7 @@ pub(super) struct Gate {
     questions: Questions,
     quota: Quota,
     holders: Holders,
+    claims: Claims,
     offers: Vec<Offer>,
     /// Commands that were applied in this step. Their mounts get copies with the replies.
     answered: Vec<Answered>,

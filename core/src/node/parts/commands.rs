@@ -83,8 +83,9 @@ impl Parts {
         }
         match leader.take(&command, session.last, here) {
             Taken::Next(deny) => {
+                let refusal = self.gate.check_claims(&command, here);
                 let connected = self.mounts.connected();
-                if let Some(item) = self.gate.admit((command, deny), admitted, here, connected, out) {
+                if let Some(item) = self.gate.admit((command, deny.or(refusal)), admitted, here, connected, out) {
                     leader.push(item);
                 }
             }
@@ -139,7 +140,7 @@ impl Parts {
         let touched = self.gate.settled(session, number, here);
         match outcome {
             Outcome::Applied { reply, is_asked_about } => {
-                self.gate.holder_acted(session, &reply, here, out);
+                self.gate.holder_acted((session, number), &reply, here, out);
                 if let Some(conn) = self.mounts.connected().get(&session).filter(|_| is_asked_about) {
                     self.gate.will_reply(*conn, number, touched);
                 }

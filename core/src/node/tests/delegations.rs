@@ -135,3 +135,46 @@ fn a_mount_that_sends_the_empty_command_of_nodes_loses_its_session() {
     cluster.pass(2 * TICK_US);
     assert!(!cluster.machine(node).here.state.sessions().contains_key(&session));
 }
+
+/// A far mount removes a file while a mount at the leader keeps asking for the file and its directory.
+#[test]
+fn a_refused_command_has_its_turn_before_its_objects_are_delegated_again() {
+    for is_repeated in [true, false] {
+        let (mut cluster, node, far) = with_files();
+        let leader = cluster.leader();
+        let (holder, mut numbers) = (cluster.attach_at(leader, B), 1..);
+        let mut holds_after = |cluster: &mut Cluster, op: Op| {
+            let command = Command { op, ..Cluster::mkdir(holder, numbers.next().unwrap()) };
+            cluster.says_at(leader, B, ToNode::Commands(vec![command]));
+            cluster.pass_with(node, A, 200_000);
+            [DIR, FILES[0]].map(|ino| cluster.machine(leader).here.state.holder(ino).is_some())
+        };
+        let take = |ino| Op::from(Delegate { inos: vec![ino] });
+        let unlink = |cluster: &mut Cluster, number| {
+            let op = Unlink { dir: DIR, name: name("a") }.into();
+            cluster.says_at(node, A, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(far, number) }]));
+            cluster.pass_with(node, A, 200_000);
+        };
+        cluster.says_at(node, A, ToNode::Empty);
+        assert_eq!(holds_after(&mut cluster, Delegate { inos: vec![DIR, FILES[0]] }.into()), [true; 2]);
+        unlink(&mut cluster, 5);
+        holds_after(&mut cluster, Return { dirs: vec![DIR], others: Vec::new() }.into());
+        unlink(&mut cluster, 6);
+        holds_after(&mut cluster, Return { dirs: Vec::new(), others: vec![FILES[0]] }.into());
+        // Neither another change nor a request for an object ends the claim.
+        let own_request = Command { op: take(FILES[0]), ..Cluster::mkdir(far, 7) };
+        let own_return =
+            Command { op: Return { dirs: Vec::new(), others: vec![FILES[0]] }.into(), ..Cluster::mkdir(far, 8) };
+        cluster.says_at(node, A, ToNode::Commands(vec![own_request, own_return, Cluster::mkdir(far, 9)]));
+        cluster.pass_with(node, A, 200_000);
+        assert_eq!([DIR, FILES[0]].map(|ino| holds_after(&mut cluster, take(ino))), [[false; 2]; 2]);
+
+        if is_repeated {
+            unlink(&mut cluster, 10);
+        } else {
+            cluster.pass_with(node, A, 3_000_000);
+        }
+        cluster.says_at(node, A, ToNode::Empty);
+        assert_eq!(holds_after(&mut cluster, take(DIR)), [true, false]);
+    }
+}

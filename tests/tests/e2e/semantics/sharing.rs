@@ -1,11 +1,12 @@
 //! Programs on two mounts that work on the same names do not wait for the end of their kernels' times again and again.
 
 use super::TRIES_FOR;
-use super::ahead::mount;
+use super::ahead::{held_file, mount};
 use super::editing::{FILES, existing_files};
-use baton_tests::harness::{Cluster, eventually_ok, folder, go_first};
-use std::fs::{self, Permissions};
-use std::io::ErrorKind;
+use baton_tests::harness::{Cluster, Delay, eventually_ok, folder, go_first};
+use rustix::fs::OFlags;
+use std::fs::{self, File, Permissions};
+use std::io::{ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Barrier;
@@ -75,4 +76,26 @@ fn a_change_that_gives_way_to_a_return_is_made_afterwards() {
         });
     }
     cluster.assert_sound();
+}
+
+#[test]
+fn a_far_mount_gets_its_turn_at_a_file_that_a_near_one_writes_without_a_pause() {
+    const LINES: usize = 4;
+    go_first();
+    let cluster = Cluster::start();
+    let way = Delay::to(cluster.address(cluster.follower()), Duration::from_millis(150)).address();
+    let (near, far) = (mount(cluster.address(cluster.leader()), "fsync"), mount(&way, "op,stay,soft,timeout=15"));
+    let mut log = held_file(&cluster, &near, "log", OFlags::empty());
+    let append = || {
+        let mut log = File::options().append(true).open(far.path("log"))?;
+        (0..LINES).try_for_each(|_| log.write_all(b"\n"))
+    };
+    std::thread::scope(|scope| {
+        let appending = scope.spawn(append);
+        while !appending.is_finished() {
+            log.write_all(b".").unwrap();
+        }
+        appending.join().unwrap().unwrap();
+    });
+    assert_eq!(fs::read_to_string(near.path("log")).unwrap().matches('\n').count(), LINES);
 }

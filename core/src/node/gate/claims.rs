@@ -1,0 +1,78 @@
+//! # Claims: a command that has found an object delegated gets its turn
+//!
+//! Such a command is refused, and its mount repeats it after the return. That takes a round trip, in which a busy holder
+//! near the leader could take the object again, and so on for ever. So the leader keeps the object for that session:
+//!
+//! ```text
+//!   B: write x --> Delegated: B claims x --> A returns x --> A: Delegate x, refused --> B: write x, applied: no claim
+//! ```
+//! Claims are not in the state. After a new leader has begun, the next refusal makes them again.
+//!
+//! Invariant: a claim only refuses requests for delegations, so a wrong one costs time and nothing else.
+
+use crate::meta::{Answer, Op};
+use crate::node::here::Here;
+use crate::session::{Command, Reply};
+use crate::types::{Ino, SessionId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time after the return in which a mount repeats its command, unless it has given up.
+const CLAIM_US: u64 = 3_000_000;
+/// The most objects that one session claims.
+const CLAIMED_MAX: usize = 64;
+
+#[derive(Default)]
+pub(super) struct Claims(BTreeMap<SessionId, Claim>);
+
+#[derive(Default)]
+struct Claim {
+    /// A command may find several of its objects delegated, one after the other.
+    inos: BTreeSet<Ino>,
+    until: u64,
+    /// The number of the session's next command that uses one of them.
+    repeated_as: Option<u64>,
+}
+
+impl Claims {
+    /// Whether a session's operation asks for an object that another session has claimed.
+    pub(super) fn refuse(&self, session: SessionId, op: &Op) -> bool {
+        let mut others = self.0.iter().filter(|(by, _)| **by != session);
+        op.delegates().is_some_and(|inos| others.any(|(_, claim)| inos.iter().any(|ino| claim.inos.contains(ino))))
+    }
+
+    /// Notes a new command. A mount may ask for the delegation first, and that request is not the repetition yet.
+    pub(super) fn taken(&mut self, Command { session, number, op, .. }: &Command, here: &Here) {
+        if let Some(claim) = self.0.get_mut(session).filter(|claim| claim.repeated_as.is_none())
+            && op.delegates().is_none()
+            && op.plain().uses_or_locks(&*here.state.read()).iter().any(|ino| claim.inos.contains(ino))
+        {
+            claim.repeated_as = Some(*number);
+        }
+    }
+
+    /// Notes the reply to a command. A claim ends with the first repetition that need not be repeated again.
+    pub(super) fn applied(&mut self, session: SessionId, number: u64, reply: &Reply, here: &Here) {
+        if let Reply::Done(Answer::Delegated(ino)) = *reply
+            && here.state.holder(ino) != Some(session)
+        {
+            let claim = self.0.entry(session).or_default();
+            claim.inos.extend((claim.inos.len() < CLAIMED_MAX).then_some(ino));
+            (claim.until, claim.repeated_as) = (here.mono() + CLAIM_US, None);
+        } else if let Some(claim) = self.0.get_mut(&session)
+            && claim.repeated_as.take_if(|repeated| *repeated <= number).is_some()
+            && !matches!(reply, Reply::Done(Answer::Unfinished | Answer::Delegated(_)))
+        {
+            self.0.remove(&session);
+        }
+    }
+
+    /// Ends the claims of mounts that have not repeated their commands in time.
+    pub(super) fn tick(&mut self, here: &Here) {
+        self.0.retain(|session, claim| {
+            if claim.inos.iter().any(|ino| here.state.holder(*ino).is_some_and(|holder| holder != *session)) {
+                claim.until = here.mono() + CLAIM_US;
+            }
+            here.mono() < claim.until
+        });
+    }
+}
