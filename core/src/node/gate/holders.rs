@@ -6,7 +6,8 @@
 //! ```
 //! A holder answers its programs by itself only under a lease, which it gets from the leader with the [`Terms`]. A silent
 //! holder loses only the objects that others wait for. Its session ends if a change of such an object comes later.
-//! A guest's session ends too if it works ahead without the right to. So its leases end before it is restricted.
+//! A guest's session ends too if it works ahead without the right to. So its leases end before it is restricted,
+//! and before its time is over.
 //!
 //! Invariants:
 //! * a lease is given only from the latest state, and only to a session that is alive there;
@@ -35,7 +36,7 @@ const SILENT_US: u64 = 2_600_000;
 const _: () = assert!(SILENT_US > DELEGATION_LEASE_US);
 /// The time after which a revocation counts as lost, and is proposed again.
 const REVOKE_AGAIN_US: u64 = 1_000_000;
-/// The time in which a guest's mounts send their last changes and return everything, before it is restricted.
+/// The time in which a guest's mounts send their last changes and return everything, before it loses its rights.
 const WIND_DOWN_US: u64 = DELEGATION_LEASE_US + 1_000_000;
 
 #[derive(Default)]
@@ -131,8 +132,11 @@ impl Holders {
         (holder.renewed, holder.way, holder.silent) = (here.mono(), Some(question.asker), 0);
         let (view, needed) = (here.state.read(), self.filling.needs(here.state.written()));
         let has_room = has_room(&view.spaces, needed, here.consensus.voters(), &here.consensus.members().staying());
+        let ends_soon = |until| until <= here.now.real.secs + WIND_DOWN_US.div_ceil(1_000_000) as i64;
+        let winds_down = self.winding_down.contains_key(&question.who)
+            || view.access.rights(question.who).and_then(|rights| rights.until).is_some_and(ends_soon);
         Terms {
-            lasts: if has_room && !self.winding_down.contains_key(&question.who) { DELEGATION_LEASE_US } else { 0 },
+            lasts: if has_room && !winds_down { DELEGATION_LEASE_US } else { 0 },
             date: here.date.now(),
             has_rules: matches!(view.get(&Key::Rules), Ok(Some(Value::Rules(rules))) if !rules.0.is_empty()),
             has_locks: here.state.delegates_locks(),

@@ -2,8 +2,11 @@
 
 use super::hostile::{Hostile, ino, write};
 use super::site::{SOON, Site};
+use crate::semantics::ahead::held_file;
 use baton_proto::connection::Credentials;
 use baton_tests::harness::{Cluster, eventually, folder, sh, try_sh};
+use rustix::fs::OFlags;
+use std::io::Write;
 
 #[test]
 fn one_of_many_machines_at_once_gets_in_with_an_invitation() {
@@ -41,6 +44,17 @@ fn invitations_and_access_end_by_themselves_or_when_they_are_withdrawn() {
     eventually("the invitation expires", SOON, || site.shell.sh("baton access ls").contains("expired").then_some(()));
     site.shell.fails(&format!("baton accept --key k {late}"), 1, "has expired");
     ["withdrawn", "has expired", "has ended"].into_iter().for_each(|why| site.logged("a stranger", why));
+}
+
+#[test]
+fn a_guest_loses_no_accepted_write_when_its_time_is_over() {
+    let site = Site::start(3);
+    let visitor = site.mount("visitor", "--for 1d");
+    let mut log = held_file(&site.cluster, &visitor, "log", OFlags::empty());
+    site.shell.sh("baton access set visitor --for 6s");
+    let before = log.metadata().unwrap().len();
+    let accepted = std::iter::repeat_with(|| log.write_all(b".")).take_while(Result::is_ok).count() as u64;
+    assert!(std::fs::metadata(site.cluster.mount().path("log")).unwrap().len() >= before + accepted);
 }
 
 #[test]
