@@ -98,7 +98,7 @@ impl Cluster {
         let addresses = self.find(&mounts, typed, local_network::ANSWERED_WITHIN)?;
         mounts.retain(|mount| mount.source.split(',').any(|address| addresses.iter().any(|ours| ours == address)));
         let name = names::command();
-        let patience = Patience { soft: true, ..Patience::default() };
+        let patience = Patience { soft: true, waits_for_transfers: true, ..Patience::default() };
         let client = Client::new(ClientOptions { client: name.clone(), patience });
         client.set_caching(Tree::CACHING);
         let options = GrpcOptions {

@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 /// The time in which a node must find its place in the cluster.
 const READY: Duration = Duration::from_secs(10);
 /// A node that is cut off gives up soon, because others carry out its jobs.
-const PATIENCE: Patience = Patience { lasts: 30_000_000, soft: true };
+const PATIENCE: Patience = Patience::soft(30_000_000);
 
 /// A client of this process's own node; dropping it ends the session, and so its locks.
 pub(super) struct Inside {

@@ -145,11 +145,19 @@ pub struct Patience {
     pub lasts: u64,
     /// Whether the call fails then. If not, it is only logged.
     pub soft: bool,
+    /// Whether the time begins anew while a call's slice is on its way, as long as no attempt has failed.
+    pub waits_for_transfers: bool,
+}
+
+impl Patience {
+    pub const fn soft(lasts: u64) -> Patience {
+        Patience { lasts, soft: true, waits_for_transfers: false }
+    }
 }
 
 impl Default for Patience {
     fn default() -> Patience {
-        Patience { lasts: 30_000_000, soft: false }
+        Patience { lasts: 30_000_000, soft: false, waits_for_transfers: false }
     }
 }
 

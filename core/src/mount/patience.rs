@@ -74,7 +74,16 @@ impl Hearing {
 
     /// Whether the mount is soft, and the time of this call is over.
     pub(super) fn is_over(&self, running: &Running, now: u64) -> bool {
-        self.patience.soft && now.saturating_sub(running.began) >= self.patience.lasts
+        self.patience.soft && now.saturating_sub(running.timed_from) >= self.patience.lasts
+    }
+
+    /// Has the time of calls begin anew while their slices are on the way. A transfer that cannot go on fails by itself.
+    pub(super) fn wait_for_transfers(&self, calls: &mut Calls, now: u64) {
+        if self.patience.waits_for_transfers {
+            for id in calls.those(Running::is_transferring) {
+                calls.get_mut(id).into_iter().for_each(|running| running.timed_from = now);
+            }
+        }
     }
 
     /// Returns the programs' calls that are to be logged now, or to fail.

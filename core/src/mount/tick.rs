@@ -33,6 +33,7 @@ impl MountMachine {
             // No copy can answer this question.
             self.begin_own(vec![Call::Ask(GetStatFs {}.into())]);
         }
+        self.hearing.wait_for_transfers(&mut self.calls, now);
         self.hearing.due(&self.calls, now).into_iter().for_each(|id| self.lose_patience(id));
     }
 

@@ -53,7 +53,7 @@ impl Shell {
         let client = scene.guests.get(&mount).map_or(format!("host{mount}:/mnt"), |guest| format!("guest {guest}"));
         let nonce = scene.rng.next();
         self.patience = match nonce % 5 {
-            seconds @ 1..=4 if scene.plan.soft => Patience { lasts: seconds * 1_000_000, soft: true },
+            seconds @ 1..=4 if scene.plan.soft => Patience::soft(seconds * 1_000_000),
             _ => Patience::default(),
         };
         let machine = self.machine.insert(MountMachine::new(Config { client, nonce, patience: self.patience }));

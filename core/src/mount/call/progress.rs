@@ -52,6 +52,7 @@ pub(crate) struct Running {
     damaged: Vec<SliceId>,
     /// Since when no node could be asked.
     lost_at: Option<u64>,
+    has_lacked_slice: bool,
     restarts: u32,
     /// Whether the last answer was given under copies of everything that it rests on.
     pub(crate) under_copies: bool,
@@ -60,6 +61,8 @@ pub(crate) struct Running {
     /// The lock that was in the way of the call's own at the last answer, and since when it has been.
     pub(crate) in_the_way: Option<(InTheWay, u64)>,
     pub(crate) began: u64,
+    /// The time from which a soft mount counts its patience.
+    pub(crate) timed_from: u64,
     /// A copy that has been there since this time, or for longer, covers everything in `known`.
     pub(crate) known_since: u64,
     /// When the log was last told that the call waits.
@@ -83,11 +86,13 @@ impl Running {
             slice: None,
             damaged: Vec::new(),
             lost_at: None,
+            has_lacked_slice: false,
             restarts: 0,
             under_copies: false,
             placed: false,
             in_the_way: None,
             began,
+            timed_from: began,
             known_since: began,
             told_at: None,
             gave_up: false,
@@ -308,13 +313,18 @@ impl Running {
         self.restart(now)
     }
 
+    /// Whether a slice is on its way, and no attempt of this call has failed.
+    pub(crate) fn is_transferring(&self) -> bool {
+        matches!(self.want, Some(Want::Put(_) | Want::Get(_))) && self.lost_at.is_none() && !self.has_lacked_slice
+    }
+
     /// Whether a slice could not be stored or read, and that was so long ago.
     pub(crate) fn lacks_slice(&self, since: u64, now: u64) -> bool {
         self.lost_at.is_some_and(|at| now >= at + since)
     }
 
     pub(crate) fn retry_slice(&mut self, now: u64) -> Next {
-        self.lost_at = None;
+        (self.lost_at, self.has_lacked_slice) = (None, true);
         match self.want {
             // The bytes that could not be read may be gone meanwhile, or lie elsewhere.
             Some(Want::Get(_)) => self.begin_again(now),

@@ -124,7 +124,7 @@ fn the_kernel_is_told_when_nothing_is_under_way_in_the_old_parent() {
 #[test]
 fn a_directory_stays_in_its_place_where_nobody_can_be_asked() {
     let mut s = Script::with_x_a();
-    s.mount.hearing.patience = Patience { lasts: 1_000_000, soft: true };
+    s.mount.hearing.patience = Patience::soft(1_000_000);
     let (known, unknown) = (s.call(look(X)), s.call(look(Y)));
     s.out.clear();
     s.wait(1_100_000);

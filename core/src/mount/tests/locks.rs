@@ -57,7 +57,7 @@ fn bytes_on_their_way_to_a_slice_are_not_written_under_a_lost_lock() {
 #[test]
 fn a_call_that_times_out_before_its_place_in_the_queue_is_certain_takes_it_back() {
     let mut s = Script::connected();
-    s.mount.hearing.patience = Patience { lasts: 3_000_000, soft: true };
+    s.mount.hearing.patience = Patience::soft(3_000_000);
     let call = s.call(lock(1, true));
     s.out.clear();
     s.wait(3_100_000);
@@ -381,7 +381,7 @@ fn a_signal_ends_the_wait_for_a_file_that_is_delegated_to_another_mount() {
 #[test]
 fn a_lock_that_timed_out_after_another_thread_closed_the_file_ends_with_the_next_close() {
     let mut s = Script::connected();
-    s.mount.hearing.patience = Patience { lasts: 3_000_000, soft: true };
+    s.mount.hearing.patience = Patience::soft(3_000_000);
     s.call(lock(1, false));
     s.call(closes(1));
     s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Delegated(Ino(5)))), (2, Reply::Done(Answer::Done))]));
@@ -406,7 +406,7 @@ impl Script {
 #[test]
 fn a_release_that_timed_out_is_sent_all_the_same() {
     let (mut s, release) = Script::with_unsent_release();
-    s.mount.hearing.patience = Patience { lasts: 3_000_000, soft: true };
+    s.mount.hearing.patience = Patience::soft(3_000_000);
     s.wait(3_100_000);
     assert!(s.outcomes().contains(&(release, Err(Errno::ETIMEDOUT))));
     s.done(2);
@@ -437,7 +437,7 @@ fn an_interrupted_wait_does_not_succeed_in_a_new_session() {
 #[test]
 fn a_lock_that_timed_out_is_released_even_if_a_later_one_was_refused() {
     let mut s = Script::connected();
-    s.mount.hearing.patience = Patience { lasts: 3_000_000, soft: true };
+    s.mount.hearing.patience = Patience::soft(3_000_000);
     s.call(lock(1, false));
     s.wait(3_100_000);
     s.done(1);

@@ -16,7 +16,7 @@ fn stat(ino: u64) -> Call {
 
 impl Script {
     fn soft() -> Script {
-        let mut s = Script::patient(Patience { lasts: LASTS, soft: true });
+        let mut s = Script::patient(Patience::soft(LASTS));
         s.give(Input::Linked);
         s.welcome(1);
         s.out.clear();
@@ -101,7 +101,7 @@ fn nobody_here_knows_the_names_and_rights_that_a_call_may_change_after_its_timeo
     for op in [unlink, chmod] {
         let mut s = Script::leased(&lookup("a"));
         assert!(s.learn(&lookup("a"), of_name("a")).entry > s.now + 50_000);
-        s.mount.hearing.patience = Patience { lasts: 10_000, soft: true };
+        s.mount.hearing.patience = Patience::soft(10_000);
         let call = s.call(Call::Do(op.clone()));
         s.wait(50_000);
         assert!(s.mount.calls.get(call).is_some(), "{op:?} fails while the kernel knows the name");
@@ -135,7 +135,7 @@ fn copies_that_need_the_callers_groups_cover_no_later_answer() {
 fn a_mount_with_a_copy_of_the_root_asks_the_cluster_whether_it_answers() {
     let root = GetAttr { ino: Ino::ROOT }.into();
     let mut s = Script::leased(&root);
-    s.mount.hearing.patience = Patience { lasts: 400_000, soft: true };
+    s.mount.hearing.patience = Patience::soft(400_000);
     s.learn(
         &root,
         vec![fact(Object::Whole(Ino::ROOT), Key::Inode(Ino::ROOT), Some(Value::Inode(inode(Kind::Directory, 0o755))))],

@@ -115,6 +115,23 @@ fn a_slice_that_nobody_took_is_tried_again_and_then_written() {
 }
 
 #[test]
+fn a_command_waits_for_a_slow_transfer_and_not_for_one_that_fails() {
+    const LASTS: u64 = 1_000_000;
+    for outcome in [Ok(vec![NodeId(1)]), Err(SliceFault::Unreachable)] {
+        let mut s = Script::connected();
+        s.mount.hearing.patience = Patience { waits_for_transfers: true, ..Patience::soft(LASTS) };
+        let data = Bytes::from(vec![1; 100_000]);
+        let call = s.call(Call::Write { ino: Ino(5), at: WriteAt::End, data, kill_suid: false, mapped: false });
+        (0..3).for_each(|_| s.wait(LASTS));
+        s.give(Input::Put { call, id: SliceId { session: SessionId(1), number: 1 }, outcome });
+        s.wait(LASTS / 2);
+        assert_eq!(s.outcomes(), []);
+        s.wait(LASTS / 2);
+        assert_eq!(s.outcomes(), [(call, Err(Errno::ETIMEDOUT))]);
+    }
+}
+
+#[test]
 fn a_stored_slice_of_a_session_that_ended_is_not_used() {
     let mut s = Script::connected();
     let data = Bytes::from(vec![1; 100_000]);

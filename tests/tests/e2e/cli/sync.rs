@@ -262,7 +262,7 @@ fn a_change_that_a_killed_run_had_hidden_comes_back_though_its_folder_was_rename
 #[test]
 fn nothing_is_applied_any_more_in_a_session_that_somebody_ended() {
     let cluster = Cluster::start();
-    let patience = Patience { lasts: 3_000_000, soft: true };
+    let patience = Patience::soft(3_000_000);
     let client = Client::new(ClientOptions { client: "killed".into(), patience });
     let addresses: Vec<String> = cluster.addresses().split(',').map(String::from).collect();
     let options = GrpcOptions {

@@ -1,7 +1,7 @@
 //! Slow links: a transfer that takes long goes through, and is not begun again and again.
 
 use crate::semantics::ahead::held_file;
-use baton_tests::harness::{Cluster, Mount, Narrow, random, sh};
+use baton_tests::harness::{Cluster, Mount, Narrow, Process, baton, folder, random, sh};
 use rustix::fs::OFlags;
 use rustix::process::Signal;
 use std::io::Write;
@@ -76,4 +76,18 @@ fn a_walk_over_a_slow_link_fetches_its_directories_about_once() {
     });
     assert!(fast < 12_000 * 70, "{fast} bytes: the entries are not packed");
     assert!(slow < 2 * fast, "{slow} bytes over the slow link, and {fast} over the fast one");
+}
+
+/// A command gives up after 30 s without an answer.
+#[test]
+fn put_waits_for_a_slice_however_long_that_takes() {
+    const BYTES: u32 = 4_000_000;
+    let (cluster, here) = (Cluster::start(), folder("put"));
+    let way = Narrow::to(cluster.address(cluster.leader()), BYTES / 34);
+    std::fs::write(here.join("film"), random(1, BYTES as usize)).unwrap();
+    let mut put = baton();
+    put.args(["put", "--cluster", &way.address(), "film", "/"]).current_dir(&here);
+    let mut put = Process::start("put", put);
+    assert!(put.wait_for_end(Duration::from_secs(120)).success(), "{}", put.said());
+    assert!(std::fs::read(cluster.mount().path("film")).unwrap() == random(1, BYTES as usize));
 }
