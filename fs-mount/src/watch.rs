@@ -8,12 +8,12 @@
 
 use crate::node::{connect, status_of};
 use baton_core::meta::changes::{Batch, Path, Position};
-use baton_core::types::NODES_MAX;
+use baton_core::types::{ClusterId, NODES_MAX};
 use baton_proto::connection::{Credentials, innermost};
 use baton_proto::v1::changes_client::ChangesClient;
-use baton_proto::{MESSAGE_MAX, WatchRequest, v1};
+use baton_proto::{Addressee, MESSAGE_MAX, WatchRequest, v1};
 use std::time::{Duration, Instant};
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 /// The time for a node's first message. A healthy node sends one at once. After this time, the next node is tried.
 const FIRST_WITHIN: Duration = Duration::from_secs(2);
@@ -48,6 +48,8 @@ pub struct Watch {
     told: Vec<String>,
     /// The addresses that nodes have named since.
     learned: Vec<String>,
+    /// The first cluster that had a leader. Positions mean other changes in any other one.
+    home: Option<ClusterId>,
     open: Option<Open>,
     me: Credentials,
 }
@@ -62,7 +64,7 @@ struct Open {
 impl Watch {
     /// Watches the changes after a position, or from now on.
     pub fn new(addresses: Vec<String>, me: Credentials, path: &[u8], after: Option<Position>) -> Watch {
-        Watch { path: path.into(), at: after, told: addresses, learned: Vec::new(), open: None, me }
+        Watch { path: path.into(), at: after, told: addresses, learned: Vec::new(), home: None, open: None, me }
     }
 
     /// Returns the next changes. A result comes at least every second, without changes if there are none. The first
@@ -112,7 +114,9 @@ impl Watch {
                     Ok(open) => return Ok(open),
                     Err(status) => match status.code() {
                         Code::OutOfRange => refused = Some(NotWatched::Missed(status.message().into())),
-                        Code::FailedPrecondition => refused = Some(NotWatched::Ahead(status.message().into())),
+                        Code::FailedPrecondition => {
+                            refused = Some(NotWatched::Ahead(format!("{address}: {}", status.message())));
+                        }
                         Code::PermissionDenied => return Err(NotWatched::Refused(status.message().into())),
                         _ => unreachable.push(format!("{address} ({})", status.message())),
                     },
@@ -146,11 +150,12 @@ impl Watch {
         }
         let mut leader = None;
         while let Some(answered) = asked.join_next().await {
+            let Ok(Some((address, status))) = answered else { continue };
+            let cluster = status.leader.and(status.cluster).map(ClusterId);
+            self.home = self.home.or(cluster);
             // Believe only a node that names itself as the leader: the others may not have noticed yet that their
             // leader is lost.
-            if let Ok(Some((address, status))) = answered
-                && status.leader == Some(status.node)
-            {
+            if status.leader == Some(status.node) && cluster == self.home {
                 let listed = status.nodes.into_iter().map(|node| node.address).filter(|address| !address.is_empty());
                 self.learned = listed.filter(|address| !self.told.contains(address)).take(NODES_MAX).collect();
                 leader = Some(address);
@@ -164,9 +169,11 @@ impl Watch {
     async fn open_at(&self, address: &str, leads: bool) -> Result<Open, Status> {
         let channel = connect(address, &self.me).await.map_err(Status::unavailable)?;
         let mut client = ChangesClient::new(channel).max_decoding_message_size(MESSAGE_MAX);
-        let request = WatchRequest { path: self.path.clone(), after: self.at };
+        let mut request =
+            Request::new(v1::WatchRequest::from(WatchRequest { path: self.path.clone(), after: self.at }));
+        Addressee::any_node_of(self.home).put_in(request.metadata_mut());
         let first = async {
-            let mut stream = client.watch(v1::WatchRequest::from(request)).await?.into_inner();
+            let mut stream = client.watch(request).await?.into_inner();
             let first = stream.message().await?;
             Ok::<_, Status>((stream, first))
         };

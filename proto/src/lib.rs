@@ -47,7 +47,7 @@ mod summed;
 mod types;
 
 pub use access::{MEBIBYTES_MIN, QUOTA_MAX, Standing};
-pub use addressee::{Addressee, HomeCluster};
+pub use addressee::Addressee;
 pub use attachment::{attach_data, detach_data};
 pub use bad::{BadMessage, Why};
 pub use changes::WatchRequest;

@@ -1,6 +1,6 @@
 //! Sends requests for slices.
 
-use crate::addressee::{Addressee, HomeCluster};
+use crate::addressee::Addressee;
 use crate::attachment::{Attaching, detach_put};
 use crate::slices::{GetSlice, PutSlice, SliceFailure};
 use crate::summed::Summed;
@@ -15,33 +15,22 @@ use tonic::{Request, Response, Status};
 #[derive(Clone)]
 pub struct SlicesClient {
     grpc: v1::slices_client::SlicesClient<Attaching>,
-    to: Option<Addressee>,
-    home: Option<HomeCluster>,
+    to: Addressee,
 }
 
 impl SlicesClient {
     pub fn new(channel: Channel) -> SlicesClient {
         let grpc = v1::slices_client::SlicesClient::new(Attaching(channel));
-        SlicesClient { grpc: grpc.max_decoding_message_size(SLICE_MESSAGE_MAX), to: None, home: None }
+        SlicesClient { grpc: grpc.max_decoding_message_size(SLICE_MESSAGE_MAX), to: Addressee::default() }
     }
 
-    /// Has every node but this one refuse the requests.
-    pub fn only_for(self, node: Addressee) -> SlicesClient {
-        SlicesClient { to: Some(node), ..self }
-    }
-
-    /// Has the nodes of every other cluster refuse the requests.
-    pub fn only_in(self, home: Option<HomeCluster>) -> SlicesClient {
-        SlicesClient { home, ..self }
+    /// Has all other nodes refuse the requests.
+    pub fn only_for(self, to: Addressee) -> SlicesClient {
+        SlicesClient { to, ..self }
     }
 
     fn address<T>(&self, mut request: Request<T>) -> Request<T> {
-        if let Some(home) = self.home {
-            home.put_in(request.metadata_mut());
-        }
-        if let Some(to) = self.to {
-            to.put_in(request.metadata_mut());
-        }
+        self.to.put_in(request.metadata_mut());
         request
     }
 

@@ -4,7 +4,7 @@ use crate::node::{connect, status_of};
 use crate::poison::unpoisoned;
 use baton_core::types::{ClusterId, NODES_MAX};
 use baton_proto::connection::Credentials;
-use baton_proto::{HomeCluster, v1};
+use baton_proto::{Addressee, v1};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
@@ -34,7 +34,7 @@ pub(super) struct Known {
     /// the start.
     learned: Mutex<Vec<String>>,
     /// The first cluster that had a leader. The last node of a lost cluster must not bind a new mount.
-    home: OnceLock<HomeCluster>,
+    home: OnceLock<ClusterId>,
 }
 
 impl Known {
@@ -47,13 +47,13 @@ impl Known {
         self.told.iter().chain(learned.iter()).cloned().collect()
     }
 
-    pub(super) fn home(&self) -> Option<HomeCluster> {
-        self.home.get().copied()
+    pub(super) fn home(&self) -> Addressee {
+        Addressee::any_node_of(self.home.get().copied())
     }
 
     fn learn(&self, status: &v1::StatusReply) {
         if let (Some(cluster), Some(_)) = (status.cluster, status.leader) {
-            self.home.get_or_init(|| HomeCluster(ClusterId(cluster)));
+            self.home.get_or_init(|| ClusterId(cluster));
             let listed = status.nodes.iter().map(|node| &node.address).filter(|address| !address.is_empty());
             let others = listed.filter(|address| !self.told.contains(address)).take(NODES_MAX).cloned();
             *unpoisoned(self.learned.lock()) = others.collect();
@@ -105,7 +105,7 @@ pub(super) async fn find_better(
         known.learn(&status);
         let better = if status.leader.is_none() {
             let others = known.all().into_iter().filter(|other| other != address);
-            one_with_a_leader(others, status.node, known.home(), me).await
+            one_with_a_leader(others, status.node, known.home().cluster, me).await
         } else if moves != Moves::Never && (looks.is_multiple_of(SELDOM) || led.is_some_and(|led| led != status.leader))
         {
             better_than(&status, here, address, me).await
@@ -124,7 +124,7 @@ pub(super) async fn find_better(
 async fn one_with_a_leader(
     addresses: impl Iterator<Item = String>,
     but: u64,
-    home: Option<HomeCluster>,
+    home: Option<ClusterId>,
     me: &Credentials,
 ) -> Option<String> {
     let mut asked = tokio::task::JoinSet::new();
@@ -132,7 +132,7 @@ async fn one_with_a_leader(
         let me = me.clone();
         asked.spawn(async move {
             let channel = connect(&address, &me).await.ok()?;
-            let is_at_home = |there: &v1::StatusReply| home.is_none_or(|home| there.cluster == Some(home.0.0));
+            let is_at_home = |there: &v1::StatusReply| home.is_none_or(|home| there.cluster == Some(home.0));
             let status = status_of(channel).await.filter(is_at_home)?;
             let leads = |node: &&v1::NodeStatus| Some(node.id) == status.leader && node.id != but;
             let leader = status.nodes.iter().find(leads)?;

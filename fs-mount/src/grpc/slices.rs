@@ -111,7 +111,7 @@ impl Bulk {
     /// Returns a client for the mount's own cluster. The channel dials again after a loss, and
     /// another cluster may have come to its address.
     fn client(&self) -> Option<SlicesClient> {
-        unpoisoned(self.channel.lock()).clone().map(|channel| SlicesClient::new(channel).only_in(self.known.home()))
+        unpoisoned(self.channel.lock()).clone().map(|channel| SlicesClient::new(channel).only_for(self.known.home()))
     }
 }
 

@@ -190,9 +190,7 @@ impl Connector {
             .max_decoding_message_size(MESSAGE_MAX)
             .max_encoding_message_size(MESSAGE_MAX);
         let mut request = Request::new(UnboundedReceiverStream::new(queued));
-        if let Some(home) = self.known.home() {
-            home.put_in(request.metadata_mut());
-        }
+        self.known.home().put_in(request.metadata_mut());
         // The node opens its side of the stream at once, before any message.
         let began = Instant::now();
         let opened = tokio::time::timeout(OPEN_PATIENCE, mount.session(request)).await;

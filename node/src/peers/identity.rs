@@ -72,12 +72,17 @@ impl Identity {
 
     /// Returns the name of this cluster's node in a request.
     pub(crate) fn addressee(&self, node: NodeId) -> Addressee {
-        Addressee { node, cluster: self.cluster() }
+        Addressee { node: Some(node), cluster: self.cluster() }
     }
 
     /// Fails if a request is meant for another node.
     pub(crate) fn must_be_meant<T>(&self, request: &tonic::Request<T>) -> Result<(), tonic::Status> {
         self.addressee(self.me()).must_be_meant(request.metadata())
+    }
+
+    /// Fails if a client's stream is meant for another cluster, or if this node could still join another one.
+    pub(crate) fn must_stay_meant<T>(&self, request: &tonic::Request<T>) -> Result<(), tonic::Status> {
+        self.addressee(self.me()).must_stay_meant(request.metadata())
     }
 
     /// Sets the cluster to which this node belongs. Only the first call counts.

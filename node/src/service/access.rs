@@ -17,7 +17,7 @@ const LAG: Duration = Duration::from_millis(500);
 
 pub(crate) struct AccessService {
     pub(crate) node: NodeHandle,
-    pub(crate) cluster: Vec<PublicKey>,
+    pub(crate) keys: Vec<PublicKey>,
     /// One admission at a time goes to the leader, whose clock alone knows that a ticket has expired.
     pub(crate) admitting: tokio::sync::Mutex<()>,
 }
@@ -81,7 +81,7 @@ impl Access for AccessService {
         let caller = Caller::of(request.extensions())?;
         let change = AccessChange::try_from(request.into_inner())?;
         let did = match &change {
-            AccessChange::Invite(_) if self.cluster.is_empty() => {
+            AccessChange::Invite(_) if self.keys.is_empty() => {
                 let why =
                     "this cluster has no secret. Start its nodes without --plaintext, or `baton up` with --listen";
                 return Err(Status::failed_precondition(why));
@@ -95,7 +95,7 @@ impl Access for AccessService {
         };
         self.node.change_access(change).await?;
         tracing::warn!("an operator from {} {did}", caller.from);
-        Ok(Response::new(Standing { rights: Rights::USUAL, cluster: self.cluster.clone() }.into()))
+        Ok(Response::new(Standing { rights: Rights::USUAL, cluster: self.keys.clone() }.into()))
     }
 
     async fn list(&self, _: Request<v1::Unit>) -> Result<Response<v1::GuestRows>, Status> {

@@ -1,3 +1,4 @@
+use crate::peers::Identity;
 use crate::run::Changes;
 use baton_core::limits::WATCHERS_MAX;
 use baton_core::meta::changes::{Missed, Position};
@@ -16,13 +17,14 @@ const AHEAD_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The service that streams changes of the tree.
 pub(crate) struct ChangesService {
+    identity: Identity,
     changes: Arc<Changes>,
     room: Arc<Semaphore>,
 }
 
 impl ChangesService {
-    pub(crate) fn new(changes: Arc<Changes>) -> ChangesService {
-        ChangesService { changes, room: Arc::new(Semaphore::new(WATCHERS_MAX)) }
+    pub(crate) fn new(identity: Identity, changes: Arc<Changes>) -> ChangesService {
+        ChangesService { identity, changes, room: Arc::new(Semaphore::new(WATCHERS_MAX)) }
     }
 }
 
@@ -33,6 +35,7 @@ impl v1::changes_server::Changes for ChangesService {
     type WatchStream = ReceiverStream<Told>;
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        self.identity.must_stay_meant(&request)?;
         let request = WatchRequest::try_from(request.into_inner())?;
         let room = self.room.clone().try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!("{WATCHERS_MAX} others watch at this node already; ask another one"))

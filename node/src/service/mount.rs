@@ -4,8 +4,8 @@ use crate::handle::NodeHandle;
 use crate::peers::Identity;
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{Principal, PublicKey};
+use baton_proto::Standing;
 use baton_proto::v1::{self, mount_server::Mount};
-use baton_proto::{HomeCluster, Standing};
 use std::sync::Once;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -22,7 +22,7 @@ impl Mount for MountService {
 
     async fn session(&self, request: Request<Streaming<v1::ToNode>>) -> Result<Response<Self::SessionStream>, Status> {
         let caller = Caller::of(request.extensions())?;
-        HomeCluster::must_be(self.identity.cluster(), request.metadata())?;
+        self.identity.must_stay_meant(&request)?;
         let (who, rights) = caller.standing()?;
         let (outgoing, sent) = outgoing(match &caller.role {
             Role::Limited(account) => account.answers.clone(),

@@ -127,12 +127,12 @@ async fn run(
         started: Instant::now(),
     };
     let services = Services {
-        access: AccessService { node: node.clone(), cluster: credentials.cluster(), admitting: Default::default() },
+        access: AccessService { node: node.clone(), keys: credentials.cluster(), admitting: Default::default() },
         mount: MountService { node: node.clone(), identity: identity.clone(), keys: credentials.cluster() },
         peers: PeersService { identity: identity.clone(), peers: peers.clone(), events: events.clone(), state },
         slices: SlicesService::new(identity.clone(), own.clone(), slices.clone(), node.meter().clone()),
         admin: AdminService { node: node.clone(), about },
-        changes: ChangesService::new(changes.clone()),
+        changes: ChangesService::new(identity.clone(), changes.clone()),
         compute: ComputeService { node: node.clone() },
     };
     let (stop_serving, stopped) = oneshot::channel();

@@ -62,7 +62,7 @@ mod tests {
         let channel = connection::connect_lazily(&address, LIMITS, &connection::Credentials::plaintext()).unwrap();
         let request = SnapshotRequest { cluster: ClusterId(1), node: NodeId(2), index: 1 };
         let (tell, _told) = sync_channel(1);
-        let giver = Addressee { node: NodeId(1), cluster: None };
+        let giver = Addressee { node: Some(NodeId(1)), cluster: None };
         let fetched = fetch_snapshot(channel, giver, request, &tell, Duration::from_millis(50)).await;
         assert!(fetched.unwrap_err().contains("was silent for 50ms"));
     }

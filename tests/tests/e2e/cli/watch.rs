@@ -9,8 +9,12 @@ const SOON: Duration = Duration::from_secs(20);
 
 /// Starts `baton watch --json` with these arguments, and returns when it watches.
 fn watch(cluster: &Cluster, arguments: &[&str]) -> Process {
+    watch_at(&cluster.addresses(), arguments)
+}
+
+fn watch_at(addresses: &str, arguments: &[&str]) -> Process {
     let mut command = baton();
-    command.args(["watch", "--json", "--cluster", &cluster.addresses()]).args(arguments);
+    command.args(["watch", "--json", "--cluster", addresses]).args(arguments);
     let mut process = Process::start("watch", command);
     process.wait_for_line("{", SOON);
     process
@@ -197,4 +201,16 @@ fn a_command_runs_for_each_change() {
         std::fs::write(here.join("song"), "la la").unwrap();
     }
     assert!(!watch.said().contains(".part"), "{}", watch.said());
+}
+
+/// A new cluster has other changes at the same positions.
+#[test]
+fn a_watcher_ends_when_its_cluster_is_made_anew() {
+    let mut cluster = Cluster::start();
+    let mut watcher = watch_at(cluster.address(cluster.follower()), &[]);
+    cluster.kill_all();
+    cluster.ids().into_iter().for_each(|id| cluster.wipe(id));
+    cluster.start_all();
+    assert!(!watcher.wait_for_end(SOON).success());
+    assert!(watcher.said().contains("belongs to another cluster"), "{}", watcher.said());
 }

@@ -66,7 +66,7 @@ fn a_node_refuses_requests_that_are_meant_for_another_one() {
         runtime.block_on(PeersClient::new(channel.clone()).snapshot(request)).is_ok()
     };
     let meant = [(3, None), (2, Some(ClusterId(7))), (2, None)]
-        .map(|(node, cluster)| Addressee { node: NodeId(node), cluster });
+        .map(|(node, cluster)| Addressee { node: Some(NodeId(node)), cluster });
     assert_eq!([meant.map(is_stored), meant.map(gives_state)], [[false, false, true]; 2]);
 }
 
