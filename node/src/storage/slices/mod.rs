@@ -101,11 +101,12 @@ impl SliceStore {
         self.must_be(id, data)
     }
 
-    /// Fails if the stored slice has other bytes. A replica that cannot be read is left to the repair.
+    /// Fails if the stored slice has other bytes. A damaged replica is replaced, because it must not count as one.
     fn must_be(&self, id: SliceId, data: &Summed) -> Result<(), SliceError> {
-        match self.len(id).map(|len| self.get(id, 0, len)) {
-            Some(Ok(stored)) if stored.data() != data.data() => Err(SliceError::Taken { id }),
-            _ => Ok(()),
+        match self.get(id, 0, self.len(id).ok_or(SliceError::Missing { id })?) {
+            Ok(stored) if stored.data() != data.data() => Err(SliceError::Taken { id }),
+            Err(SliceError::Damaged { .. }) => self.replace(id, data),
+            outcome => outcome.map(drop),
         }
     }
 

@@ -128,6 +128,17 @@ fn storing_a_slice_again_changes_nothing() {
 }
 
 #[test]
+fn storing_a_slice_again_replaces_a_damaged_replica() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
+    let location = store.location(id(1)).unwrap();
+    flip(&segment(dir.path(), location.segment), location.offset() + record::data_start(location.len));
+    store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
+    assert_eq!(whole(&store, id(1)).unwrap(), data(1, 9000));
+}
+
+#[test]
 fn many_threads_store_and_each_slice_is_whole() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
