@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
-/// The most slices of mounts in transit at once; each may take 4 MiB of memory.
+/// The most slices that are stored for mounts at once, and the most that are read; each may take 4 MiB of memory.
 const UNDER_WAY_MAX: usize = 64;
 
 pub(crate) struct SlicesService {
@@ -19,7 +19,9 @@ pub(crate) struct SlicesService {
     own: Arc<OwnSlices>,
     slices: Arc<Slices>,
     meter: Arc<Meter>,
-    room: Semaphore,
+    puts: Semaphore,
+    /// Reads have their own permits, because writes may wait for other nodes.
+    gets: Semaphore,
 }
 
 impl SlicesService {
@@ -29,7 +31,8 @@ impl SlicesService {
         slices: Arc<Slices>,
         meter: Arc<Meter>,
     ) -> SlicesService {
-        SlicesService { identity, own, slices, meter, room: Semaphore::new(UNDER_WAY_MAX) }
+        let [puts, gets] = [UNDER_WAY_MAX; 2].map(Semaphore::new);
+        SlicesService { identity, own, slices, meter, puts, gets }
     }
 }
 
@@ -50,7 +53,7 @@ impl slices_server::Slices for SlicesService {
         let outcome = if replica_only {
             self.own.put(id, data, Cache::Bypass).await.map(|()| vec![self.identity.me()])
         } else {
-            let _room = self.room.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
+            let _room = self.puts.acquire().await.map_err(|_| Status::unavailable("the node stops"))?;
             self.slices.put(id, data, file).await
         };
         let placed: Placed = outcome.map_err(failure);
@@ -69,7 +72,7 @@ impl slices_server::Slices for SlicesService {
         }
         let _room = match nodes.is_empty() {
             true => None,
-            false => Some(self.room.acquire().await.map_err(|_| Status::unavailable("the node stops"))?),
+            false => Some(self.gets.acquire().await.map_err(|_| Status::unavailable("the node stops"))?),
         };
         // Only a mount names the nodes that have the slice.
         if !nodes.is_empty() {
