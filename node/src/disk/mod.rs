@@ -2,6 +2,7 @@
 //! and nothing waits for its writes. Slices have a bounded number of other threads ([`OwnSlices`]), so that a hanging
 //! disk cannot block all threads.
 
+mod ballast;
 mod compaction;
 mod import;
 mod log_thread;
@@ -92,6 +93,10 @@ impl Disk {
 
     pub(crate) fn free(&self, unneeded: Unneeded) {
         let _stopped = self.store_jobs.send(StoreJob::Free(unneeded));
+    }
+
+    pub(crate) fn room(&self) -> &Room {
+        &self.room
     }
 
     pub(crate) fn state(&self) -> Arc<State> {

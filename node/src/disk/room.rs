@@ -4,9 +4,12 @@
 //! Long before a disk is full, file data goes to other nodes and growth is refused
 //! ([`DISK_RESERVE`](baton_core::limits::DISK_RESERVE)). So only something other than Baton can fill a disk completely.
 //! A failed append does no harm to the log, but a state store that once failed to write has to be reopened. So writes
-//! to both stop while there is still some room.
+//! to both stop while there is still some room, and go on as long as the node has [ballast](super::ballast) to drop.
 
-use crate::storage::{StorageError, space_of};
+use super::ballast::Ballast;
+use crate::storage::{StorageError, prefills, space_of};
+use baton_core::limits::{DISK_RESERVE, ROOM_TO_WORK_AHEAD};
+use baton_core::types::Space;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,11 +26,12 @@ pub(crate) struct Room {
     folder: PathBuf,
     /// Whether the node is ending, so that nobody waits for room any more.
     ends: Arc<AtomicBool>,
+    ballast: Arc<Ballast>,
 }
 
 impl Room {
     pub(crate) fn new(folder: PathBuf) -> Room {
-        Room { folder, ends: Arc::default() }
+        Room { folder, ends: Arc::default(), ballast: Arc::default() }
     }
 
     pub(crate) fn node_ends(&self) {
@@ -38,6 +42,34 @@ impl Room {
         space_of(&self.folder).ok().map(|space| space.free)
     }
 
+    /// Returns the space that the node reports. Its ballast counts only as part of the reserve.
+    pub(crate) fn space(&self) -> Option<Space> {
+        let Space { total, free } = space_of(&self.folder).ok()?;
+        let reserve = (free + self.ballast.bytes()).min(DISK_RESERVE - 1);
+        Some(Space { total, free: free.max(reserve) })
+    }
+
+    /// Fills the ballast if that leaves enough room for mounts to work ahead.
+    pub(crate) fn take_ballast(&self) {
+        let spare = self.free().unwrap_or(0).saturating_sub(ROOM_TO_WORK_AHEAD);
+        if prefills()
+            && let Err(error) = self.ballast.fill(&self.folder, spare)
+        {
+            tracing::debug!(%error, "this disk keeps no room for the node");
+        }
+    }
+
+    /// Makes room from the ballast, if there is any. The pause lets the other program meet the full disk and end, or it
+    /// would take this room too.
+    fn drop_ballast(&self) {
+        while self.ballast.bytes() > 0 && !self.is_there() {
+            std::thread::sleep(LOOK_EVERY);
+            if !self.is_there() && !self.ballast.free(ROOM_MIN) {
+                return;
+            }
+        }
+    }
+
     /// Whether there is room. If the free space cannot be read, the answer is yes, and the write itself will report the
     /// error.
     pub(crate) fn is_there(&self) -> bool {
@@ -46,6 +78,10 @@ impl Room {
 
     /// Waits until there is room or the node ends.
     pub(crate) fn wait(&self) {
+        if self.is_there() {
+            return;
+        }
+        self.drop_ballast();
         let mut said: Option<Instant> = None;
         while !self.ends() && !self.is_there() {
             if said.is_none_or(|at| at.elapsed() >= SAY_EVERY) {

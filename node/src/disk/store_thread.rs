@@ -163,12 +163,13 @@ impl StoreThread {
         applied
     }
 
-    /// Compacts the state's file if the disk is short of room.
+    /// Compacts the state's file if the disk is short of room, and takes ballast again if it has plenty.
     fn make_room_if_short(&mut self) -> Result<(), StorageError> {
         if self.looked.elapsed() < LOOK_FOR_ROOM {
             return Ok(());
         }
         self.looked = Instant::now();
+        self.room.take_ballast();
         let Some(free) = self.room.free() else { return Ok(()) };
         match self.make_room(free) {
             Err(error) if error.is_full() => {

@@ -206,7 +206,7 @@ impl Runner {
     }
 
     fn space(&self) -> Option<Input> {
-        self.folder.space().ok().map(Input::Space)
+        self.disk.room().space().map(Input::Space)
     }
 
     /// Steps the machine with these inputs and those that follow from them. Then lets the machine apply some of the

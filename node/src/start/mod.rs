@@ -105,6 +105,7 @@ async fn run(
     let changes = Arc::new(Changes::starting_after(state.applied().index));
     let state = StateSlot::new(state);
     let room = Room::new(folder.path().to_owned());
+    room.take_ballast();
     let own = Arc::new(OwnSlices::new(Arc::new(slices), room.clone(), bulk.clone()));
 
     let here = LocalNode { events: events.clone(), state: state.clone(), own: own.clone() };

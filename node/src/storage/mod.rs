@@ -40,6 +40,11 @@ impl std::fmt::Display for Mark {
     }
 }
 
+/// Whether a node takes room on its disk in advance. Tests turn this off for nodes that live for seconds.
+pub(crate) fn prefills() -> bool {
+    std::env::var_os("BATON_PREFILL").is_none_or(|value| value != "0")
+}
+
 /// Makes sure that reading a file returns only bytes that are on the disk. The page cache may have others: a killed
 /// process leaves writes that were not synced yet, and after a failed sync Linux takes the unwritten pages for clean.
 fn sync_and_uncache(file: &std::fs::File) -> std::io::Result<()> {

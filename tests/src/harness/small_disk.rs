@@ -1,11 +1,12 @@
 //! A disk with little room.
 
-use super::{folder, is_root};
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use super::{eventually, folder, is_root};
+use rustix::fs::{FallocateFlags, StatVfs, fallocate, statvfs};
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_remount, unmount};
 use std::ffi::CString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const NAME: &str = "small-disk";
 
@@ -31,6 +32,16 @@ impl SmallDisk {
 
     pub fn resize(&self, mib: u32) {
         mount_remount(&self.0, MountFlags::empty(), size(mib).as_c_str()).expect("another size");
+    }
+
+    /// Takes all room at once but this much, and less than a MiB more.
+    pub fn shrink_to(&self, free_mib: u32) {
+        let used = |found: StatVfs| ((found.f_blocks - found.f_bfree) * found.f_frsize).div_ceil(1 << 20) as u32;
+        let shrink = || {
+            let size = size(used(statvfs(&self.0).expect("a disk")) + free_mib);
+            mount_remount(&self.0, MountFlags::empty(), size.as_c_str()).ok()
+        };
+        eventually("the disk is smaller", Duration::from_secs(10), shrink);
     }
 
     /// Fills the disk with something else, until only this much is free.

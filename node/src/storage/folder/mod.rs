@@ -234,13 +234,9 @@ impl DataFolder {
     pub fn slices(&self) -> PathBuf {
         self.path.join("slices")
     }
-
-    /// Returns the room on the folder's disk. Room that is reserved for root does not count as free.
-    pub fn space(&self) -> Result<Space, FolderError> {
-        space_of(&self.path).map_err(FolderError::io("ask for the free space of", &self.path))
-    }
 }
 
+/// Returns the room on a path's disk. Room that is reserved for root does not count as free.
 pub(crate) fn space_of(path: &Path) -> io::Result<Space> {
     let found = statvfs(path)?;
     Ok(Space { total: found.f_blocks * found.f_frsize, free: found.f_bavail * found.f_frsize })

@@ -176,7 +176,7 @@ fn a_folder_of_another_version_is_refused_before_anything_is_opened() {
 #[test]
 fn a_disk_has_room() {
     let dir = tempfile::tempdir().unwrap();
-    let space = DataFolder::open(dir.path(), NODE).unwrap().space().unwrap();
+    let space = space_of(dir.path()).unwrap();
     assert!(space.free > 0 && space.free <= space.total);
 }
 

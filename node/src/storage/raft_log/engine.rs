@@ -41,8 +41,7 @@ pub(super) fn config(dir: &Path, file_bytes: u64) -> Result<Config, StorageError
         path: dir.to_owned(),
         why: "the engine takes folder names in UTF-8 only".to_owned(),
     })?;
-    // Tests turn this off for nodes that live for seconds.
-    let prefills = std::env::var_os("BATON_PREFILL").is_none_or(|value| value != "0");
+    let prefills = crate::storage::prefills();
     Ok(Config {
         dir: name.to_owned(),
         recovery_mode: RecoveryMode::TolerateTailCorruption,

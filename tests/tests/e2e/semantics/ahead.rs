@@ -1,8 +1,7 @@
-//! Mounts that work ahead: their programs do not wait, others see everything, and a loss is small and loud.
+//! Mounts that work ahead: their programs do not wait, and others see everything.
 
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, Net, Process, SmallDisk, baton, catch, eventually, eventually_ok, folder, go_first,
-    is_root, number_from_env, ran_alone, random, sh, sized, with_baton,
+    Cluster, Delay, Mount, eventually, eventually_ok, folder, go_first, ran_alone, random, sh, with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
@@ -11,10 +10,9 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 
 pub(super) fn mount(addresses: &str, durable: &str) -> Mount {
     Mount::start_with(addresses, &["-o", &format!("durable={durable}"), "--metrics", "127.0.0.1:0"])
@@ -36,27 +34,8 @@ pub(crate) fn held_file(cluster: &Cluster, mount: &Mount, name: &str, flags: OFl
     file
 }
 
-fn signal_all(cluster: &mut Cluster, signal: Signal) {
+pub(super) fn signal_all(cluster: &mut Cluster, signal: Signal) {
     cluster.ids().into_iter().for_each(|id| cluster.process(id).signal(signal));
-}
-
-/// Leaves the nodes stopped, and a write of `x`s in the mount's journal: a long write stays there until its slice is
-/// stored. Returns the file that was written, and a second open of it.
-fn stop_nodes_and_write(cluster: &mut Cluster, mount: &Mount) -> [File; 2] {
-    // On a busy machine a lease may run out, and then the write waits.
-    eventually("a write returns while all nodes are stopped", PATIENCE, || {
-        let mut file = held_file(cluster, mount, "file", OFlags::empty());
-        let second = File::open(mount.path("file")).unwrap();
-        signal_all(cluster, Signal::STOP);
-        let writer = std::thread::spawn(move || file.write_all(&[b'x'; 100_000]).map(|()| file));
-        std::thread::sleep(Duration::from_millis(500));
-        if writer.is_finished() {
-            return Some([writer.join().unwrap().unwrap(), second]);
-        }
-        signal_all(cluster, Signal::CONT);
-        writer.join().unwrap().unwrap().set_len(0).unwrap();
-        None
-    })
 }
 
 #[test]
@@ -370,256 +349,4 @@ fn breaking_the_lock_of_a_frozen_holder_spares_the_next_one() {
     run(&format!("trap 'kill -CONT {pid}' EXIT; kill -STOP {pid}; baton lock break {ino}"));
     theirs = waiter.join().unwrap();
     theirs.write_all(b"mine").unwrap();
-}
-
-#[test]
-fn changes_outlast_all_nodes_and_an_unmount_waits_for_them() {
-    let mut cluster = Cluster::start();
-    let mut a = mount(&cluster.addresses(), "fsync");
-    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
-    cluster.kill_all();
-    std::thread::scope(|scope| {
-        scope.spawn(|| cluster.start_all());
-        file.write_all(&[b'x'; 300_000]).unwrap();
-        drop(file);
-        a.process().signal(Signal::TERM);
-    });
-    assert!(a.process().wait_for_end(PATIENCE).success(), "{}", a.process().said());
-    assert_eq!(sh(cluster.mount().dir(), "tr -d . < file | wc -c"), "300000\n");
-}
-
-#[test]
-fn a_holder_whose_changes_are_synced_ends_without_nodes_and_reports_no_loss() {
-    let mut cluster = Cluster::start();
-    let mut a = mount(&cluster.addresses(), "fsync");
-    drop(held_file(&cluster, &a, "file", OFlags::empty()));
-    cluster.kill_all();
-    a.process().signal(Signal::TERM);
-    assert!(a.process().wait_for_end(PATIENCE).success(), "{}", a.process().said());
-}
-
-#[test]
-fn a_mount_says_that_it_waits_for_its_last_changes_and_another_signal_gives_them_up() {
-    if ran_alone() {
-        return;
-    }
-    go_first();
-    let mut cluster = Cluster::start();
-    let mut a = mount(&cluster.addresses(), "fsync");
-    drop(stop_nodes_and_write(&mut cluster, &a));
-    a.process().signal(Signal::TERM);
-    a.process().wait_for_line("baton: waiting for the cluster to confirm", PATIENCE);
-    assert!(a.process().is_running());
-    a.process().signal(Signal::TERM);
-    assert!(!a.process().wait_for_end(Duration::from_secs(10)).success());
-    assert!(a.process().said().contains("may be lost"));
-}
-
-#[test]
-fn the_helper_of_umount_returns_only_when_the_cluster_has_the_last_changes() {
-    if !is_root() || ran_alone() {
-        return;
-    }
-    go_first();
-    let (mut cluster, here) = (Cluster::start(), folder("helper"));
-    let (mut a, helper) = (mount(&cluster.addresses(), "fsync"), here.join("umount.fuse.baton"));
-    std::os::unix::fs::symlink(baton().get_program(), &helper).unwrap();
-    let umount = |at: &Path| {
-        let mut command = std::process::Command::new(&helper);
-        command.arg(at);
-        Process::start("umount", command)
-    };
-    sh(&here, &format!("mkdir bound; mount --bind {} bound", a.dir().display()));
-    assert!(umount(&here.join("bound")).wait_for_end(PATIENCE / 2).success(), "the tree is still mounted elsewhere");
-
-    drop(stop_nodes_and_write(&mut cluster, &a));
-    let mut waiting = umount(a.dir());
-    a.process().wait_for_line("baton: waiting for the cluster to confirm", PATIENCE);
-    assert!(waiting.is_running(), "{}", waiting.said());
-    signal_all(&mut cluster, Signal::CONT);
-    assert!(waiting.wait_for_end(PATIENCE / 2).success());
-    a.kill();
-    assert!(fs::read(cluster.mount().path("file")).unwrap().ends_with(b"x"));
-}
-
-#[test]
-fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
-    if ran_alone() {
-        return;
-    }
-    go_first();
-    let mut cluster = Cluster::start();
-    let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
-    let [mut file, second] = stop_nodes_and_write(&mut cluster, &a);
-    a.process().signal(Signal::STOP);
-    signal_all(&mut cluster, Signal::CONT);
-    let began = Instant::now();
-    let seen = fs::read(b.path("file"));
-    println!("the other mount waited for {:?}", began.elapsed());
-    a.process().signal(Signal::CONT);
-    let seen = seen.unwrap();
-    assert!(seen.contains(&b'.') && !seen.contains(&b'x'));
-
-    let fails = |outcome: io::Result<()>| outcome.is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO));
-    assert!(fails(file.sync_all()) && fails(second.sync_all()));
-    assert!(fails(file.write_all(b"x")));
-    // git tries a rename if the link fails.
-    assert!(fails(fs::hard_link(a.path("file"), a.path("published"))));
-    assert!(fails(fs::rename(a.path("file"), a.path("published"))));
-    assert_eq!(fs::read(a.path("file")).unwrap(), seen);
-    drop((file, second));
-    eventually("the error is gone", PATIENCE, || File::open(a.path("file")).unwrap().sync_all().ok());
-    a.process().signal(Signal::TERM);
-    assert!(!a.process().wait_for_end(PATIENCE).success() && a.process().said().contains("may be lost"));
-}
-
-/// The kernel finds the old name before the loss, and sends the rename after it.
-#[test]
-fn a_rename_that_waits_through_a_loss_replaces_no_good_file() {
-    if ran_alone() {
-        return;
-    }
-    go_first();
-    let mut cluster = Cluster::start();
-    let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
-    fs::write(b.path("published"), "good").unwrap();
-    let _open = stop_nodes_and_write(&mut cluster, &a);
-    let ([old, new], (tell, told)) = (["file", "published"].map(|name| a.path(name)), std::sync::mpsc::channel());
-    let renamer = std::thread::spawn(move || {
-        tell.send(format!("/proc/self/task/{}/wchan", rustix::thread::gettid().as_raw_nonzero())).unwrap();
-        fs::rename(old, new)
-    });
-    let wchan = told.recv().unwrap();
-    let waits = || fs::read_to_string(&wchan).is_ok_and(|place| place.contains("answer") || place.contains("fuse"));
-    eventually("a lookup waits for the nodes", PATIENCE, || waits().then_some(()));
-    a.process().signal(Signal::STOP);
-    signal_all(&mut cluster, Signal::CONT);
-    // A rename that is sent in the old session would fail anyway.
-    eventually("the session is over", PATIENCE, || (cluster.status(cluster.leader()).mounts.len() == 1).then_some(()));
-    a.process().signal(Signal::CONT);
-    assert_eq!(renamer.join().unwrap().map_err(|error| Errno::from_io_error(&error)), Err(Some(Errno::IO)));
-    assert_eq!(fs::read(b.path("published")).unwrap(), b"good");
-}
-
-#[test]
-fn a_frozen_holder_keeps_its_locks_and_the_changes_that_nobody_waits_for() {
-    if ran_alone() {
-        return;
-    }
-    go_first();
-    let mut cluster = Cluster::start();
-    let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
-    let mut locked = held_file(&cluster, &a, "locked", OFlags::empty());
-    locked.lock().and_then(|()| locked.sync_all()).unwrap();
-    let [unsent, _] = stop_nodes_and_write(&mut cluster, &a);
-    a.process().signal(Signal::STOP);
-    signal_all(&mut cluster, Signal::CONT);
-    let began = Instant::now();
-    let theirs = File::options().append(true).open(b.path("locked")).and_then(|mut theirs| {
-        theirs.write_all(b"b")?;
-        Ok(flock(&theirs, FlockOperation::NonBlockingLockExclusive))
-    });
-    println!("the other mount waited for {:?}", began.elapsed());
-    a.process().signal(Signal::CONT);
-    assert_eq!(theirs.unwrap(), Err(Errno::AGAIN));
-
-    unsent.sync_all().unwrap();
-    locked.write_all(b"a").unwrap();
-    assert_eq!(sh(b.dir(), "tr -d . < locked; tr -d . < file | wc -c"), "ba100000\n");
-    assert_eq!(sh(a.dir(), "tr -d . < locked"), "ba");
-    cluster.assert_sound();
-}
-
-#[test]
-fn a_holder_that_is_cut_off_for_two_seconds_loses_nothing() {
-    go_first();
-    let Some(net) = Net::start(4) else { return };
-    net.enter();
-    let cluster = Cluster::start_on(&net, &[(); 3].map(|()| folder("node")), &[]);
-    let (b, cut) = (cluster.mount(), Duration::from_millis(number_from_env("BATON_CUT_MS", 2_000)));
-    // The machine learns every node's hardware address. The kernel would repeat that question only after a second.
-    for id in cluster.ids() {
-        assert!(net.baton(3).args(["status", "--cluster", cluster.address(id)]).output().unwrap().status.success());
-    }
-    let loses_nothing = |name: &str| {
-        let a = Mount::start_at(&net, 3, &cluster.addresses());
-        let (mut file, path) = (held_file(&cluster, &a, name, OFlags::empty()), b.path(name));
-        let reads = net.unplug_while(3, || {
-            file.write_all(b"unsent").unwrap();
-            let reads = std::thread::spawn(|| fs::read(path).unwrap());
-            std::thread::sleep(cut);
-            reads
-        });
-        let has_arrived = reads.join().unwrap().ends_with(b"unsent");
-        println!("after a cut of {cut:?}, the change has arrived: {has_arrived}");
-        assert_eq!(file.sync_all().is_ok(), has_arrived);
-        has_arrived
-    };
-    // A busy machine may take the 0.4 s that are left for the new connection.
-    assert!(["first", "second", "third"].into_iter().any(loses_nothing));
-}
-
-#[test]
-fn disks_that_are_suddenly_full_lose_no_accepted_write() {
-    let Some(disk) = SmallDisk::new(4_096) else { return };
-    let cluster = Cluster::start_in(&["1", "2", "3"].map(|node| disk.path().join(node)));
-    let a = mount(&cluster.addresses(), "fsync");
-    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
-    let mut accepted = file.metadata().unwrap().len() as usize;
-    disk.resize(330);
-    let refusal =
-        eventually("a write fails", PATIENCE, || file.write(&[b'x'; 200_000]).map(|len| accepted += len).err());
-    assert_eq!(refusal.kind(), io::ErrorKind::StorageFull);
-    file.sync_all().unwrap();
-    assert_eq!(fs::read(cluster.mount().path("file")).unwrap().len(), accepted);
-}
-
-fn text(version: usize) -> String {
-    format!("{version:09}\n").repeat(1 + version % 4 * 3_000)
-}
-
-/// Replaces a file again and again without an `fsync`, and notes each version in a log that is synced now and then.
-fn save_versions(dir: &Path, synced: &AtomicUsize) -> io::Result<()> {
-    let mut log = File::create(dir.join("log"))?;
-    for version in 1..100_000 {
-        let mut new = File::create(dir.join("new"))?;
-        text(version).as_bytes().chunks(10_240).try_for_each(|piece| new.write_all(piece))?;
-        fs::rename(dir.join("new"), dir.join("text"))?;
-        log.write_all(format!("{version}\n").as_bytes())?;
-        if version % 16 == 0 {
-            log.sync_data()?;
-            synced.store(version, Ordering::SeqCst);
-        }
-    }
-    Ok(())
-}
-
-/// `BATON_MOUNT_KILLS=200` kills more mounts.
-#[test]
-fn a_killed_mount_leaves_a_prefix_of_its_changes_with_all_that_were_synced() {
-    let (cluster, mut dice) = (Cluster::start(), Dice::new(1));
-    let kill_one = |round: u64| {
-        let (mut a, synced) = (mount(&cluster.addresses(), "fsync"), AtomicUsize::new(0));
-        let dir = a.folder(&round.to_string());
-        std::thread::scope(|scope| {
-            scope.spawn(|| save_versions(&dir, &synced));
-            catch("the first sync", PATIENCE, || (synced.load(Ordering::SeqCst) > 0).then_some(()));
-            std::thread::sleep(dice.ms(0, 50));
-            a.process().kill();
-        });
-        synced.into_inner()
-    };
-    let synced: Vec<usize> = (0..number_from_env("BATON_MOUNT_KILLS", sized(3, 10))).map(kill_one).collect();
-    let b = cluster.mount();
-    for (round, synced) in synced.into_iter().enumerate() {
-        let [log, found] = ["log", "text"].map(|name| fs::read_to_string(b.path(&format!("{round}/{name}"))).unwrap());
-        let logged = log.lines().count();
-        assert!(logged >= synced && log.lines().map(str::parse).eq((1..=logged).map(Ok)), "{synced} synced: {log}");
-        assert!(
-            found == text(logged) || found == text(logged + 1),
-            "round {round}: {} bytes after {logged}",
-            found.len()
-        );
-    }
-    cluster.assert_sound();
 }

@@ -12,6 +12,7 @@ mod editing;
 mod histories;
 mod holders;
 mod locks;
+mod losses;
 mod mappings;
 mod moves;
 mod parents;
