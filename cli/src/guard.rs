@@ -29,14 +29,16 @@ pub(crate) struct Guard {
     process: u32,
     device: String,
     path: PathBuf,
+    serial: Option<u64>,
 }
 
 /// Starts the guard of a mount of this process. The guard ends with the process.
 pub(crate) fn start(mountpoint: &Path) -> Result<(), Failure> {
-    let Some(Connection { path, device }) = Connection::at(mountpoint) else { return Ok(()) };
+    let Some(Connection { path, device, serial }) = Connection::at(mountpoint) else { return Ok(()) };
     let program = std::env::current_exe().map_err(Failure::io("find the program itself"))?;
     let mut command = Command::new(program);
     command.arg("guard-mount").arg(std::process::id().to_string()).arg(device).arg(path);
+    command.args(serial.map(|serial| serial.to_string()));
     // Signals of the terminal are for the mount.
     command.process_group(0).current_dir("/").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.spawn().map_err(Failure::io("start the mount's guard"))?;
@@ -60,7 +62,7 @@ impl Guard {
         let began = Instant::now();
         while self.has_threads() {
             if began.elapsed() >= THREADS_END_WITHIN {
-                let connection = Connection { path: self.path, device: self.device };
+                let connection = Connection { path: self.path, device: self.device, serial: self.serial };
                 return connection.abort().map_err(Failure::io("abort the mount's connection"));
             }
             std::thread::sleep(Duration::from_millis(20));

@@ -25,7 +25,7 @@ fn socket_of(serial: u64) -> io::Result<SocketAddr> {
 
 /// Makes the helper wait for this process after it has unmounted this path.
 pub(super) fn announce(mountpoint: &Path) {
-    let Some(serial) = Connection::at(mountpoint).and_then(|mount| mount.serial()) else { return };
+    let Some(serial) = Connection::at(mountpoint).and_then(|mount| mount.serial) else { return };
     match socket_of(serial).and_then(|name| UnixListener::bind_addr(&name)) {
         Ok(socket) => std::mem::forget(socket),
         Err(error) => tracing::warn!(%error, "`umount` will not wait for this mount's last changes"),
@@ -35,15 +35,14 @@ pub(super) fn announce(mountpoint: &Path) {
 /// Takes the arguments of umount(8): the mount point's canonical path, and then each option as a word of its own.
 pub(super) fn run(arguments: &[OsString]) -> Result<ExitCode, Failure> {
     let mount = arguments.first().and_then(|path| Connection::at(Path::new(path)));
-    let serial = mount.as_ref().and_then(Connection::serial);
     // `-i` calls no helper. `-c` does not look at the mount, which may hang, but only root may say that.
     let options = if rustix::process::geteuid().is_root() { "-ic" } else { "-i" };
     let status = Command::new("umount").arg(options).args(arguments).status().map_err(Failure::io("run umount"))?;
     let hurries = arguments.iter().any(|word| word == "-l" || word == "-f");
     // A bind mount may still use the file system, and then its process stays.
-    let ending = mount.zip(serial).filter(|(mount, serial)| status.success() && mount.serial() != Some(*serial));
-    if let Some((mount, serial)) = ending.filter(|_| !hurries) {
-        wait_for_end(&mount.path, serial);
+    let ending = mount.filter(|mount| status.success() && !hurries && !mount.exists());
+    if let Some(Connection { path, serial: Some(serial), .. }) = ending {
+        wait_for_end(&path, serial);
     }
     Ok(status.code().map_or(ExitCode::FAILURE, |code| ExitCode::from(code as u8)))
 }
