@@ -464,7 +464,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         let len = len.min(COPY_MAX);
         let (from, to) = (self.root.ino(from), self.root.ino(to));
         let finish =
-            self.then(request, answer::is_synchronous(to_fh).then_some(Call::Sync { ino: to }), answer::copied);
+            self.then(request, answer::was_opened_synchronous(to_fh).then_some(Call::Sync { ino: to }), answer::copied);
         self.carry(request, Ok(change(CopyRange { from, from_offset, to, to_offset, len })), reply, finish);
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn handle(fh: FileHandle) -> Handle {
     Handle(fh.0 & !SYNCHRONOUS)
 }
 
-pub(super) fn is_synchronous(fh: FileHandle) -> bool {
+pub(super) fn was_opened_synchronous(fh: FileHandle) -> bool {
     fh.0 & SYNCHRONOUS != 0
 }
 
