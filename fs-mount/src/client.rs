@@ -5,6 +5,7 @@
 //! (commands, and the notices that the kernel must get before them) are sent under the mutex, all others after it is
 //! released.
 
+mod ending;
 mod log;
 mod pace;
 
@@ -32,8 +33,6 @@ use tracing::Span;
 const TICK: Duration = Duration::from_millis(100);
 /// The tick while the machine waits for the kernel to forget something.
 const SHORT_TICK: Duration = Duration::from_millis(10);
-/// The time for which a mount that ends waits for the return of its delegations.
-const RETURN_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
@@ -68,7 +67,9 @@ pub struct Client {
     leaving: AtomicBool,
     /// Whether the mount is about to end. Every call then fails at once instead of waiting for the cluster.
     gave_up: AtomicBool,
-    /// Whether changes that the mount had made ahead were lost with a session.
+    /// Whether the kernel writes mapped pages for the last time.
+    writes_back: AtomicBool,
+    /// Whether changes were lost that no program has waited for: those made ahead, or those of mapped pages.
     has_lost: AtomicBool,
     /// Whether the next tick should come sooner than usual.
     hurry: (Mutex<bool>, Condvar),
@@ -98,6 +99,7 @@ impl Client {
             ready: (Mutex::new(false), Condvar::new()),
             leaving: AtomicBool::new(false),
             gave_up: AtomicBool::new(false),
+            writes_back: AtomicBool::new(false),
             has_lost: AtomicBool::new(false),
             hurry: (Mutex::new(false), Condvar::new()),
             counting: Counting::default(),
@@ -133,34 +135,9 @@ impl Client {
         self.lock().set_durable(durable);
     }
 
-    /// Stops working ahead, and waits until no change is left to send. Returns `false` if that takes too long.
-    pub fn drain(&self, patience: Duration) -> bool {
-        self.set_durable(Durable::Op);
-        self.wait_until(|machine| !machine.has_unsaved_changes(), patience)
-    }
-
-    /// Gives a drained mount a moment to return its delegations, which spares other mounts a wait. Returns whether the
-    /// cluster has every change that was ever made here.
-    pub fn settle(&self) -> bool {
-        self.wait_until(MountMachine::is_settled, RETURN_WITHIN);
-        !self.lock().has_unsaved_changes() && !self.has_lost.load(Ordering::SeqCst)
-    }
-
     /// Whether the cluster has answered nothing for a while.
     pub fn is_cluster_silent(&self) -> bool {
         self.lock().is_cluster_silent()
-    }
-
-    fn wait_until(&self, is_done: impl Fn(&MountMachine) -> bool, patience: Duration) -> bool {
-        let began = Instant::now();
-        while !is_done(&self.lock()) {
-            if began.elapsed() >= patience {
-                return false;
-            }
-            self.hurry();
-            std::thread::sleep(SHORT_TICK);
-        }
-        true
     }
 
     /// Sets the supplementary groups of all callers, for callers on another computer. Call this once, before the first
@@ -217,33 +194,6 @@ impl Client {
         self.lock().claim()
     }
 
-    /// Ends the session. The cluster then frees the session's resources at once, instead of when the session expires.
-    pub fn say_goodbye(&self) {
-        self.leaving.store(true, Ordering::SeqCst);
-        if let Some(link) = self.link.get() {
-            // A kernel may go on using cached records for a moment. Without a kernel, the copies end now, and no node
-            // has to wait until their lease expires.
-            if self.kernel.get().is_none() {
-                link.tell(ToNode::Empty);
-            }
-            link.tell(ToNode::Goodbye);
-        }
-    }
-
-    /// Fails all calls, present and future, and returns when the kernel waits for nothing from this process. The
-    /// process can then end, even if no node can be reached and programs have files open.
-    pub fn give_up(&self) {
-        let calls = {
-            let mut calls = self.calls();
-            self.gave_up.store(true, Ordering::SeqCst);
-            std::mem::take(&mut *calls)
-        };
-        calls.into_values().for_each(|waiting| (waiting.done)(Err(Errno::EIO), Kept::default()));
-        if let Some(kernel) = self.kernel.get() {
-            kernel.finish();
-        }
-    }
-
     fn calls(&self) -> MutexGuard<'_, BTreeMap<CallId, Waiting>> {
         unpoisoned(self.calls.lock())
     }
@@ -273,6 +223,7 @@ impl Client {
 
     /// Begins a call. `done` is called when the call has ended, perhaps before this returns.
     pub fn begin(self: &Arc<Self>, who: Who, call: Call, done: OnDone) {
+        let done = if call.writes_mapped().is_some() { self.noting_loss(done) } else { done };
         // A node would refuse the slices of a long write without saying why.
         if matches!(call, Call::Write { .. }) && self.rights().read_only {
             return done(Err(Errno::EROFS), Kept::default());

@@ -100,6 +100,10 @@ impl Handles {
         self.counts.iter().filter(|(_, counts)| counts.cached > 0).map(|(ino, _)| *ino).collect()
     }
 
+    pub(super) fn written(&self) -> Vec<Ino> {
+        self.counts.iter().filter(|(_, counts)| counts.write > 0).map(|(ino, _)| *ino).collect()
+    }
+
     pub(super) fn inos(&self) -> BTreeSet<Ino> {
         self.counts.keys().copied().collect()
     }

@@ -235,6 +235,11 @@ impl MountMachine {
         !self.locks.may_hold(ino) && self.handles.written_by(handle).is_none_or(is_idle)
     }
 
+    /// Returns the files that programs have open for writing, or have mapped with that right.
+    pub fn open_for_writing(&self) -> Vec<Ino> {
+        self.handles.written()
+    }
+
     /// Whether an `fsync` of this file has to fail, because changes of it were lost.
     pub fn has_lost(&self, ino: Ino) -> bool {
         self.delegations.losses.has(ino, Report::Sync)

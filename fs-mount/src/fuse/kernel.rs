@@ -110,6 +110,15 @@ impl Kernel {
         let _gone = self.device.tell(&inode_notice(self.device.root.number(ino), -1, 0));
     }
 
+    /// Has the kernel write the pages of a file that programs have changed through mappings, and forget all of them.
+    /// Returns when the mount has answered these writes.
+    pub fn write_back(&self, ino: Ino) {
+        if let Some(replies) = self.device.replies.upgrade() {
+            replies.wait_for_pages(ino);
+        }
+        let _gone = self.device.tell(&pages_notice(self.device.root.number(ino), (0, u64::MAX)));
+    }
+
     pub fn forget(&self, what: Forget) {
         let threads = unpoisoned(self.threads.lock());
         let Some([attrs, pages, _names]) = &*threads else { return };

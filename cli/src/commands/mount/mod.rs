@@ -21,8 +21,8 @@ use clap::Args;
 use options::Options;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 /// Returns the number of threads that take the kernel's requests. Each request wakes the thread that slept longest, so
@@ -34,6 +34,10 @@ pub(crate) fn fuse_threads() -> usize {
 /// During a shutdown, a call that has waited for this long makes all calls fail. Its program could not even be killed
 /// otherwise, and systemd would wait for minutes.
 const STUCK: Duration = Duration::from_secs(10);
+/// A mount that is in use at its end stops writing mapped pages if a call has waited for this long.
+const STALLED: Duration = Duration::from_secs(2);
+/// Signals within this time count as one. A terminal that closes may send several.
+const AT_ONCE: Duration = Duration::from_secs(1);
 
 /// Mount the cluster's tree at a directory
 ///
@@ -137,7 +141,7 @@ impl Mount {
             serve(&mounted, &client, &tell, &told)
         };
         let outcome = serve_until_end();
-        let left = leave(&client, &mountpoint, || told.try_iter().any(|is_gone| !is_gone));
+        let left = leave(&client, &mountpoint, || take_signal(&told));
         link.close();
         outcome.and(left)
     }
@@ -214,7 +218,7 @@ fn serve(
     });
     loop {
         match told.recv_timeout(Duration::from_secs(2)) {
-            Ok(false) => return take_away(mounted, client),
+            Ok(false) => return take_away(mounted, client, || take_signal(told)),
             Ok(true) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
             Err(RecvTimeoutError::Timeout) if client.longest_wait() > STUCK && systemd::is_stopping() => {
                 complain!("the machine shuts down, and the cluster does not answer: programs get errors from now on");
@@ -225,12 +229,30 @@ fn serve(
     }
 }
 
-/// Ends a mount, even if programs have files open there or wait for a cluster that does not answer.
-pub(crate) fn take_away(mounted: &fuse::Mounted, client: &Client) -> Result<(), Failure> {
+/// Returns whether a signal has come that was not taken yet.
+fn take_signal(told: &Receiver<bool>) -> bool {
+    told.try_iter().any(|is_gone| !is_gone)
+}
+
+/// Ends a mount, even if programs have files open there or wait for a cluster that does not answer. Their mapped pages
+/// are written first, unless the cluster stalls or another signal comes.
+pub(crate) fn take_away(
+    mounted: &fuse::Mounted,
+    client: &Client,
+    take_signal: impl Fn() -> bool,
+) -> Result<(), Failure> {
     if let Err(error) = mounted.unmount() {
-        complain!("{error}. They get errors from now on");
+        let (began, said) = (Instant::now(), Once::new());
+        let is_hurried = || {
+            let (is_signalled, is_late) = (take_signal(), began.elapsed() > AT_ONCE);
+            if is_late {
+                said.call_once(|| complain!("writing the pages of mapped files. Ctrl-C or SIGTERM gives them up"));
+            }
+            is_late && (is_signalled || client.longest_wait() > STALLED)
+        };
         // Do this before the mount is detached: after that, `umount -f` could not end it.
-        client.give_up();
+        client.write_back_and_give_up(is_hurried);
+        complain!("{error}. They get errors from now on");
         mounted.detach()?;
     }
     Ok(())
@@ -239,12 +261,11 @@ pub(crate) fn take_away(mounted: &fuse::Mounted, client: &Client) -> Result<(), 
 /// Ends the session of a mount that is gone, after its last changes have reached the cluster. Over a slow link, that may
 /// take any time. `take_signal` returns whether a signal has come that was not taken yet.
 pub(crate) fn leave(client: &Client, mountpoint: &Path, take_signal: impl Fn() -> bool) -> Result<(), Failure> {
-    const SILENTLY: Duration = Duration::from_secs(1);
     const PATIENCE: Duration = Duration::from_secs(30);
     const LOOK_EVERY: Duration = Duration::from_millis(50);
     let mut heard = Instant::now();
-    if !client.drain(SILENTLY) {
-        // Only a signal after the warning gives changes up. A terminal that closes may send several at once.
+    if !client.drain(AT_ONCE) {
+        // Only a signal after the warning gives changes up.
         while take_signal() {}
         complain!(
             "waiting for the cluster to confirm the last changes in {}. Ctrl-C, SIGTERM or {} s without an answer gives them up",

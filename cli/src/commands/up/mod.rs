@@ -112,7 +112,7 @@ impl Up {
         let mut outcome = wait(&mounts, &cluster, &tell, &told);
         let take_signal = || told.try_iter().any(|event| event.is_none());
         for mount in &mounts {
-            outcome = outcome.and(take_away(&mount.mounted, &mount.client));
+            outcome = outcome.and(take_away(&mount.mounted, &mount.client, take_signal));
             outcome = outcome.and(leave(&mount.client, mount.mounted.path(), take_signal));
         }
         drop(mounts);

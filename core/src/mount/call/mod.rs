@@ -202,7 +202,7 @@ impl Call {
     }
 
     /// Returns the file of which the kernel writes a mapped page with this call.
-    pub(super) fn writes_mapped(&self) -> Option<Ino> {
+    pub fn writes_mapped(&self) -> Option<Ino> {
         match self {
             Call::Write { ino, mapped: true, .. } => Some(*ino),
             _ => None,

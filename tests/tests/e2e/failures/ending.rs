@@ -1,7 +1,8 @@
 //! A mount that hangs can be ended, and its programs come free.
 
+use baton_fs_mount::fuse::{Connection, status_field};
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Mount, Net, Up, eventually, folder, is_root, sh, sized};
+use baton_tests::harness::{Cluster, Mount, Net, Process, Up, baton, eventually, folder, is_root, sh, sized};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
@@ -123,14 +124,14 @@ fn a_mount_ends_when_it_is_told_to_though_its_files_are_in_use_without_its_path(
 }
 
 /// Python maps files for us: a mapping would need unsafe code.
-fn maps_and_writes(scene: &Scene) -> Child {
-    std::fs::write(scene.mount.path("map"), vec![7; 4 << 20]).unwrap();
+fn maps_and_writes(mount: &Mount) -> Child {
+    std::fs::write(mount.path("map"), vec![7; 4 << 20]).unwrap();
     let script = "import mmap,time\n\
         f=open('map','r+b'); m=mmap.mmap(f.fileno(),0)\n\
         for at in range(0,len(m),4096): m[at]=1\n\
         print('mapped',flush=True); time.sleep(600)\n";
     let mut command = Command::new("python3");
-    command.args(["-c", script]).current_dir(scene.mount.dir()).stdout(Stdio::piped()).stderr(Stdio::null());
+    command.args(["-c", script]).current_dir(mount.dir()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut program = command.spawn().unwrap();
     let mut said = [0; 6];
     program.stdout.as_mut().unwrap().read_exact(&mut said).unwrap();
@@ -138,12 +139,67 @@ fn maps_and_writes(scene: &Scene) -> Child {
     program
 }
 
+#[test]
+fn a_mount_that_is_in_use_ends_with_the_mapped_pages_of_its_programs_or_reports_their_loss() {
+    let mut cluster = Cluster::start();
+    for has_nodes in [true, false] {
+        let mut mount = cluster.mount();
+        let mut program = maps_and_writes(&mount);
+        mount.sync();
+        if !has_nodes {
+            cluster.kill_all();
+        }
+        mount.process().signal(Signal::TERM);
+        let has_succeeded = mount.process().wait_for_end(Duration::from_secs(60)).success();
+        program.kill().unwrap();
+        program.wait().unwrap();
+        if !has_nodes {
+            cluster.start_all();
+        }
+        // The kernel may have written the pages by itself, and a busy cluster may stall.
+        let bytes = std::fs::read(cluster.mount().path("map")).unwrap();
+        let is_whole = bytes.iter().step_by(PAGE as usize).all(|first| *first == 1);
+        let said = mount.process().said();
+        assert!(if has_succeeded { is_whole } else { said.contains("may be lost") }, "{said}");
+        assert!(has_succeeded || !has_nodes || said.contains("waiting for"), "{said}");
+    }
+}
+
+/// The guard watches a process whose main thread has ended and has left another one, as in a mount that hangs.
+#[test]
+fn a_guard_aborts_its_own_connection_after_the_mount_has_left_its_path() {
+    if !is_root() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let mut mount = cluster.mount();
+    let (open, connection) = (File::create(mount.path("file")).unwrap(), Connection::at(mount.dir()).unwrap());
+    let Connection { path, device, serial: Some(serial) } = connection else { return eprintln!("SKIPPED: no /sys") };
+    sh(Path::new("/"), &format!("fusermount3 -uz {}", path.display()));
+    let script = "import ctypes,threading,time\n\
+        threading.Thread(target=time.sleep,args=[600]).start(); ctypes.CDLL(None).pthread_exit(0)";
+    let mut python = Command::new("python3");
+    python.args(["-c", script]);
+    let stuck = Process::start("stuck", python);
+    let is_dead = || status_field(stuck.id(), "State:").filter(|state| state.starts_with('Z'));
+    eventually("the main thread ends", 4 * FREE, is_dead);
+    let guard = |serial: u64| {
+        let guard = format!("{:?} guard-mount {} {device} {path:?} {serial}", baton().get_program(), stuck.id());
+        let control = "cd /sys/fs/fuse; mountpoint -q connections || mount -t fusectl none connections";
+        sh(Path::new("/"), &format!("unshare --mount sh -c '{control}; {guard}'"));
+    };
+    guard(serial + 1);
+    open.sync_all().expect("that guard belongs to another mount with this device");
+    guard(serial);
+    mount.process().wait_for_end(2 * FREE);
+}
+
 /// The kernel writes changed pages before it forgets them, and nobody answers such a write.
 #[test]
 fn a_mount_that_hangs_can_be_killed_while_a_program_has_changed_a_mapped_file() {
     for (signal, durable) in [(Signal::KILL, "fsync"), (Signal::TERM, "op"), (Signal::TERM, "fsync")] {
         let Some(mut scene) = Scene::with(&["-o", &format!("durable={durable}")]) else { return };
-        let mut program = maps_and_writes(&scene);
+        let mut program = maps_and_writes(&scene.mount);
         // A write of a mapped page that is under way when the mount is cut off does not end (docs/operations).
         std::thread::sleep(LEASE);
         scene.cut_off();
