@@ -112,7 +112,8 @@ impl Attempt<'_> {
         let caller = inside.as_caller(&task.caller);
         let output = Output::of(&task, self.number, self.records, &caller)?;
         if record.state() == JobState::Publishing {
-            return output.publish(&self.part);
+            // The earlier attempt may have published the result already.
+            return output.publish(&self.part).map(drop);
         }
         if let Ok(part) = Name::new(&before.part) {
             output.clear(&part)?;
@@ -123,7 +124,8 @@ impl Attempt<'_> {
         if !self.note(|record| record.state = JobState::Publishing.into())? {
             return output.clear(&self.part);
         }
-        output.publish(&self.part)
+        let is_published = output.publish(&self.part)?;
+        is_published.then_some(()).ok_or(Trouble::Fails("the hidden part of its result was removed meanwhile".into()))
     }
 
     /// Notes the progress. Fails if the job is not wanted any more, or if another node has it.

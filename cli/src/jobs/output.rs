@@ -89,10 +89,13 @@ impl<'t> Output<'t> {
         })
     }
 
-    /// Gives the complete result its name, unless that was done.
-    pub(super) fn publish(&self, part: &Name) -> Result<(), Trouble> {
+    /// Gives the complete result its name. Returns `false` if the hidden name is gone.
+    pub(super) fn publish(&self, part: &Name) -> Result<bool, Trouble> {
         match self.tree.rename((self.folder, part), (self.folder, &self.name), RenameHow::Replace) {
-            Ok(()) | Err(Errno::ENOENT) => Ok(()),
+            Ok(()) => Ok(true),
+            Err(Errno::ENOENT) => Ok(false),
+            // The session may be lost. The part has to stay, or the next attempt would take it for published.
+            Err(errno @ (Errno::EIO | Errno::ETIMEDOUT)) => Err(cannot("write", &self.path)(errno)),
             Err(errno) => {
                 self.clear(part)?;
                 Err(cannot("write", &self.path)(errno))

@@ -317,3 +317,20 @@ fn callers_that_do_not_read_their_results_hold_up_nobody() {
          beside_readers 6");
     assert_eq!(said, "0000003\n");
 }
+
+#[test]
+fn a_job_fails_if_its_hidden_result_is_removed() {
+    let place = shared("removed");
+    place.sh("seq 1000000 > lines; baton put lines $T");
+    // The job may end before the hidden name is found.
+    let number = eventually("a hidden result is removed", 4 * SOON, || {
+        place.sh("echo old | baton put - $T/sorted");
+        let number = place.sh("baton compute sort $T/lines -o $T/sorted --background").trim_end().to_owned();
+        let removes = || place.try_sh("baton rm $T/$(baton ls -a $T | grep '[.]part$' || echo none)").code == Some(0);
+        let is_removed =
+            || if removes() { Some(true) } else { (job(&place, &number)["state"] == "done").then_some(false) };
+        catch("the job has a hidden result", SOON, is_removed).then_some(number)
+    });
+    place.fails(&format!("baton job wait {number}"), 1, "its result was removed");
+    assert_eq!(place.sh("baton cat $T/sorted"), "old\n");
+}
