@@ -12,11 +12,13 @@ use baton_core::types::{Ino, SessionId};
 use baton_fs_mount::tree::TreePath;
 use baton_proto::v1::{LockRow, LocksRequest, StatusRequest, UserRow, UsersRequest};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
 const PATIENCE: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The time for which a wait goes on only because a mount does not answer. A dead one is gone by then.
+const SILENCE_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
 pub(crate) struct Users {
@@ -27,6 +29,8 @@ pub(crate) struct Users {
     pub(super) nodes: Vec<u64>,
     /// Mounts and nodes that did not answer.
     pub(super) silent: u64,
+    /// Whether a mount is among these. A node may only be out of this command's reach.
+    has_silent_mount: bool,
 }
 
 impl Users {
@@ -89,6 +93,7 @@ pub(crate) fn find(addresses: &[String], ino: Ino, me: Option<SessionId>) -> Res
             match said {
                 Ok(Ok(Some(said))) => {
                     users.silent += said.silent;
+                    users.has_silent_mount |= said.silent > 0;
                     users.open.extend(said.users.into_iter().filter(|user| Some(SessionId(user.session)) != me));
                 }
                 _ => users.silent += 1,
@@ -115,18 +120,31 @@ impl Writers {
     }
 }
 
-/// Waits until nobody has the file open for writing, or locked.
+/// Waits until nobody has the file open for writing, or locked. A mount that does not answer may be writing too.
 pub(super) fn wait_for_writers(at: &Connected, path: &TreePath, ino: Ino) -> Result<(), Failure> {
-    let mut last = None;
-    while let Some(writer) = Users::of(at, ino)?.writer() {
+    const SILENT: &str = "a mount does not say whether it is open there";
+    let (mut last, mut silent_since) = (None, None);
+    loop {
+        let users = Users::of(at, ino)?;
+        let reason = match users.writer() {
+            None if !users.has_silent_mount => return Ok(()),
+            None if silent_since.get_or_insert_with(Instant::now).elapsed() > SILENCE_MAX => {
+                let advice = "Without --wait, the file is read as it is";
+                return Err(Failure::Unreachable(format!("{}: {SILENT}. {advice}", path.plain())));
+            }
+            None => SILENT.to_owned(),
+            Some(writer) => {
+                silent_since = None;
+                writer
+            }
+        };
         if interrupt::came() {
             return Err(Failure::Interrupted);
         }
-        if last.as_ref() != Some(&writer) {
-            complain!("{}: {writer}; waiting until it is free", path.plain());
-            last = Some(writer);
+        if last.as_ref() != Some(&reason) {
+            complain!("{}: {reason}; waiting until it is free", path.plain());
+            last = Some(reason);
         }
         std::thread::sleep(LOOK_EVERY);
     }
-    Ok(())
 }

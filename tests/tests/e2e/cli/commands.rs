@@ -454,3 +454,18 @@ fn one_source_of_put_or_get_does_not_replace_another() {
     place.fails("baton get $T/a/f $T/b/f .", 1, "b/f is left out");
     assert_eq!([text(mounted.join("f")), text(place.here.join("f"))], ["first\n"; 2]);
 }
+
+#[test]
+fn cat_waits_for_a_writer_whose_mount_does_not_answer() {
+    let cluster = Cluster::start();
+    let (place, mut mount) =
+        (Place::new(&cluster, "silent"), Mount::start_with(&cluster.addresses(), &["-odurable=op"]));
+    let (pid, file) = (mount.process().id(), mount.path("file"));
+    let got = place.sh(&format!(
+        "mkfifo go; {{ echo half; touch opened; read line < go; echo rest; }} > {file:?} &
+         until test -e opened; do sleep 0.1; done; trap 'kill -CONT {pid}' EXIT; kill -STOP {pid}
+         baton cat --wait /file > got 2> said & until grep -qs waiting said || test -s got; do sleep 0.1; done
+         kill -CONT {pid}; echo > go; wait; cat got"
+    ));
+    assert_eq!(got, "half\nrest\n");
+}
