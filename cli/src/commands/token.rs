@@ -45,6 +45,8 @@ struct Ls {
 
 /// Show which mounts use a file or directory: have copies of it, hold locks on it, or wait for it
 ///
+/// Looking up the path recalls a delegation of any other mount, so only the holder's own path shows one.
+///
 ///     baton who /mnt/baton/notes.txt
 #[derive(Args)]
 #[command(verbatim_doc_comment, allow_missing_positional = true)]
