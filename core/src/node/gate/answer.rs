@@ -1,5 +1,6 @@
 //! Answers the questions of mounts and of other nodes, now or later.
 
+use super::claims::are_being_listed;
 use super::questions::{Asker, Draft, Drafted, Question, Wants};
 use super::quota::Charged;
 use super::{Gate, Here, Outbox};
@@ -253,7 +254,10 @@ impl Gate {
     /// Notes a new command on the leader. Returns an error if the command asks for an object that others have claimed.
     pub(in crate::node) fn check_claims(&mut self, command: &Command, here: &Here) -> Option<Errno> {
         self.claims.taken(command, here);
-        self.claims.refuse(command.session, &command.op).then_some(Errno::EAGAIN)
+        let (inos, questions) = (command.op.delegates()?, self.holders.blocked().chain(&self.questions.waiting));
+        let is_claimed =
+            self.claims.have(inos, command.session) || are_being_listed(inos, command.session, questions, here);
+        is_claimed.then_some(Errno::EAGAIN)
     }
 
     /// Notes an applied command, and reclaims the object that it could not use.

@@ -1,16 +1,19 @@
-//! # Claims: a command that has found an object delegated gets its turn
+//! # Claims: commands and listings that have found objects delegated get their turn
 //!
-//! Such a command is refused, and its mount repeats it after the return. That takes a round trip, in which a busy holder
+//! A command is refused, and its mount repeats it after the return. That takes a round trip, in which a busy holder
 //! near the leader could take the object again, and so on for ever. So the leader keeps the object for that session:
 //!
 //! ```text
 //!   B: write x --> Delegated: B claims x --> A returns x --> A: Delegate x, refused --> B: write x, applied: no claim
 //! ```
+//! A listing waits at the leader, and needs a whole page of objects free at once. It claims its directory meanwhile.
+//!
 //! Claims are not in the state. After a new leader has begun, the next refusal makes them again.
 //!
 //! Invariant: a claim only refuses requests for delegations, so a wrong one costs time and nothing else.
 
-use crate::meta::{Answer, Op};
+use super::questions::Question;
+use crate::meta::{Answer, Key, Query, Store, Value};
 use crate::node::here::Here;
 use crate::session::{Command, Reply};
 use crate::types::{Ino, SessionId};
@@ -34,10 +37,10 @@ struct Claim {
 }
 
 impl Claims {
-    /// Whether a session's operation asks for an object that another session has claimed.
-    pub(super) fn refuse(&self, session: SessionId, op: &Op) -> bool {
-        let mut others = self.0.iter().filter(|(by, _)| **by != session);
-        op.delegates().is_some_and(|inos| others.any(|(_, claim)| inos.iter().any(|ino| claim.inos.contains(ino))))
+    /// Whether any session but this one has claimed one of these objects.
+    pub(super) fn have(&self, inos: &[Ino], but: SessionId) -> bool {
+        let mut others = self.0.iter().filter(|(by, _)| **by != but);
+        others.any(|(_, claim)| inos.iter().any(|ino| claim.inos.contains(ino)))
     }
 
     /// Notes a new command. A mount may ask for the delegation first, and that request is not the repetition yet.
@@ -75,4 +78,19 @@ impl Claims {
             here.mono() < claim.until
         });
     }
+}
+
+/// Whether one of these objects is, or is in, a directory for whose listing another session waits.
+pub(super) fn are_being_listed<'q>(
+    inos: &[Ino],
+    but: SessionId,
+    waiting: impl Iterator<Item = &'q Question>,
+    here: &Here,
+) -> bool {
+    let others =
+        waiting.filter(|question| question.session != Some(but) && matches!(question.query, Query::ReadDir(_)));
+    let (dirs, state) =
+        (BTreeSet::from_iter(others.filter_map(|question| question.query.subject())), here.state.read());
+    let is_inside = |ino: &Ino| matches!(state.get(&Key::Inode(*ino)), Ok(Some(Value::Inode(inode))) if dirs.contains(&inode.parent));
+    !dirs.is_empty() && inos.iter().any(|ino| dirs.contains(ino) || is_inside(ino))
 }

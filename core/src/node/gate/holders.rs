@@ -184,6 +184,10 @@ impl Holders {
         self.holders.get(&session).map(|holder| &holder.wanted)
     }
 
+    pub(super) fn blocked(&self) -> impl Iterator<Item = &Question> {
+        self.blocked.iter().map(|(question, _)| question)
+    }
+
     /// Has a question wait until these objects were returned.
     pub(super) fn block(&mut self, question: Question, inos: &[Ino], here: &Here, out: &mut Outbox) {
         self.reclaim(inos, here, out);

@@ -178,3 +178,22 @@ fn a_refused_command_has_its_turn_before_its_objects_are_delegated_again() {
         assert_eq!(holds_after(&mut cluster, take(DIR)), [true, false]);
     }
 }
+
+#[test]
+fn no_file_of_a_directory_is_delegated_while_a_listing_of_it_waits() {
+    let (mut cluster, node, _) = with_files();
+    let leader = cluster.leader();
+    let holder = cluster.attach_at(leader, B);
+    let held_after = |cluster: &mut Cluster, op: Op, number| {
+        cluster.says_at(leader, B, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(holder, number) }]));
+        cluster.pass_with(node, A, 200_000);
+        FILES.map(|file| cluster.machine(leader).here.state.holder(file).is_some())
+    };
+    let take = |file: usize| Op::from(Delegate { inos: vec![FILES[file]] });
+    cluster.says_at(node, A, ToNode::Empty);
+    assert_eq!(held_after(&mut cluster, take(0), 1), [true, false, false]);
+    cluster.says_at(node, A, ToNode::Ask { id: 9, cred: Cred::ROOT, query: listing(), keep: false });
+    assert_eq!(held_after(&mut cluster, take(1), 2), [true, false, false]);
+    held_after(&mut cluster, Return { dirs: Vec::new(), others: vec![FILES[0]] }.into(), 3);
+    assert_eq!(held_after(&mut cluster, take(1), 4), [false, true, false]);
+}
