@@ -37,6 +37,9 @@ impl MountMachine {
             return self.finish(id, Err(Errno::EIO));
         }
         let used = self.delegations.used_by(&op, &self.copies);
+        if self.delegations.give_up_published(&op, &used, now) {
+            self.return_delegations();
+        }
         if used.iter().any(|ino| self.delegations.holds_up_changes(*ino, now)) {
             return self.park(id);
         }

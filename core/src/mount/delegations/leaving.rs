@@ -3,7 +3,7 @@
 use super::Delegations;
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::ops::Return;
-use crate::meta::{Inode, Terms};
+use crate::meta::{Inode, Op, Terms};
 use crate::mount::handles::Handles;
 use crate::mount::io::Durable;
 use crate::mount::records::Delegated;
@@ -43,6 +43,21 @@ impl Delegations {
     pub(crate) fn give_up(&mut self, ino: Ino, now: u64) {
         self.leaving.insert(ino);
         self.habits.leave_alone(ino, now);
+    }
+
+    /// Has an object returned that is about to get a name in a directory in which others have just looked. Otherwise a
+    /// far mount could find a new delegated object under that name with each attempt. Returns whether one begins to leave.
+    pub(crate) fn give_up_published(&mut self, op: &Op, used: &[Ino], now: u64) -> bool {
+        let (from, to) = match op {
+            Op::Rename(rename) => (rename.dir, rename.new_dir),
+            Op::Link(link) => (link.dir, link.dir),
+            _ => return false,
+        };
+        let before = self.leaving.len();
+        if self.habits.is_quiet(to, now) && !self.records.holds(to) {
+            self.leaving.extend(used.iter().filter(|ino| **ino != from && self.records.holds(**ino)));
+        }
+        self.leaving.len() > before
     }
 
     /// Has objects returned that another mount waits for. That mount will probably look at their neighbours next, so

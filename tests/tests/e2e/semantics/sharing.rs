@@ -1,15 +1,17 @@
-//! Programs on two mounts that work on the same names do not wait for the end of their kernels' times again and again.
+//! Programs on two mounts that work on the same names get their turns, and seldom wait for the end of their kernels' times.
 
 use super::TRIES_FOR;
 use super::ahead::{held_file, mount};
 use super::editing::{FILES, existing_files};
-use baton_tests::harness::{Cluster, Delay, eventually_ok, folder, go_first};
+use baton_tests::harness::load::Stops;
+use baton_tests::harness::{Cluster, Delay, Dice, eventually, eventually_ok, folder, go_first, sh};
 use rustix::fs::OFlags;
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// The kernel keeps a name for a little longer than this, at the least.
@@ -98,4 +100,48 @@ fn a_far_mount_gets_its_turn_at_a_file_that_a_near_one_writes_without_a_pause() 
         appending.join().unwrap().unwrap();
     });
     assert_eq!(fs::read_to_string(near.path("log")).unwrap().matches('\n').count(), LINES);
+}
+
+#[test]
+fn a_far_mount_removes_a_name_that_a_near_one_keeps_replacing() {
+    go_first();
+    let cluster = Cluster::start();
+    let way = Delay::to(cluster.address(cluster.follower()), Duration::from_millis(100)).address();
+    let (near, far) = (mount(cluster.address(cluster.leader()), "fsync"), mount(&way, "op,stay,soft,timeout=20"));
+    let publish = || fs::write(near.path("new"), "").and_then(|()| fs::rename(near.path("new"), near.path("d/file")));
+    fs::create_dir(far.path("d")).unwrap();
+    (0..100).try_for_each(|_| publish()).unwrap();
+    std::thread::scope(|scope| {
+        let removing = scope.spawn(|| fs::remove_file(far.path("d/file")));
+        while !removing.is_finished() {
+            publish().unwrap();
+        }
+        removing.join().unwrap().unwrap();
+    });
+}
+
+#[test]
+fn a_directory_is_listed_while_a_far_mount_keeps_taking_its_files() {
+    const WRITERS: u64 = 32;
+    go_first();
+    let cluster = Cluster::start();
+    let way = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(100)).address();
+    let (near, far) = (mount(&cluster.addresses(), "op,soft,timeout=20"), mount(&way, "fsync,stay"));
+    sh(near.dir(), "mkdir d; cd d; seq 0 999 | xargs touch");
+    let (stop, written) = (AtomicBool::new(false), AtomicU64::new(0));
+    let write = |first: u64| {
+        let mut dice = Dice::new(first);
+        for file in (first..1_000).step_by(WRITERS as usize).cycle().take_while(|_| !stop.load(Ordering::SeqCst)) {
+            std::thread::sleep(dice.ms(0, 200));
+            let mut file = File::options().append(true).open(far.path(&format!("d/{file}"))).unwrap();
+            (0..2).try_for_each(|_| file.write_all(b".")).unwrap();
+            written.fetch_add(1, Ordering::SeqCst);
+        }
+    };
+    std::thread::scope(|scope| {
+        let _stops = Stops(&stop);
+        (0..WRITERS).for_each(|first| _ = scope.spawn(move || write(first)));
+        eventually("the writers are busy", TRIES_FOR, || (written.load(Ordering::SeqCst) > 2 * WRITERS).then_some(()));
+        assert_eq!(fs::read_dir(near.path("d")).unwrap().map(Result::unwrap).count(), 1_000);
+    });
 }
