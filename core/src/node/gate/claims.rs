@@ -87,10 +87,14 @@ pub(super) fn are_being_listed<'q>(
     waiting: impl Iterator<Item = &'q Question>,
     here: &Here,
 ) -> bool {
-    let others =
-        waiting.filter(|question| question.session != Some(but) && matches!(question.query, Query::ReadDir(_)));
-    let (dirs, state) =
-        (BTreeSet::from_iter(others.filter_map(|question| question.query.subject())), here.state.read());
-    let is_inside = |ino: &Ino| matches!(state.get(&Key::Inode(*ino)), Ok(Some(Value::Inode(inode))) if dirs.contains(&inode.parent));
+    let listed_by = |question: &Question| match &question.query {
+        Query::ReadDir(list) if question.session != Some(but) => Some(list.ino),
+        _ => None,
+    };
+    let dirs = BTreeSet::from_iter(waiting.filter_map(listed_by));
+    let is_inside = |ino: &Ino| match here.state.read().get(&Key::Inode(*ino)) {
+        Ok(Some(Value::Inode(inode))) => dirs.contains(&inode.parent),
+        _ => false,
+    };
     !dirs.is_empty() && inos.iter().any(|ino| dirs.contains(ino) || is_inside(ino))
 }

@@ -23,7 +23,7 @@
 //! * Questions: [`questions`] has those that wait, [`quota`] bounds them, and [`answer`] answers them. At a follower,
 //!   listings and lookups wait up to 0.1 s for tokens.
 //! * Delegations: [`holders`] has mounts return them. Questions wait for that. [`handover`] lists the
-//!   copies of a holder's [`offer`], and a [`revocation`] waits for tokens. [`claims`] give a refused command its turn.
+//!   copies of a holder's [`offer`], and a [`revocation`] waits for tokens. [`claims`] give commands and listings their turn.
 //! * [`rows`] lists copies for people.
 
 mod admission;
