@@ -2,7 +2,7 @@
 //! nodes go on without it until there is room again.
 //!
 //! Long before a disk is full, file data goes to other nodes and growth is refused
-//! ([`DISK_RESERVE`](baton_core::limits::DISK_RESERVE)). So only something other than Baton can fill a disk completely.
+//! ([`DISK_RESERVE`]). So only something other than Baton can fill a disk completely.
 //! A failed append does no harm to the log, but a state store that once failed to write has to be reopened. So writes
 //! to both stop while there is still some room, and go on as long as the node has [ballast](super::ballast) to drop.
 
