@@ -19,7 +19,8 @@
 //! share the [`scene`], which has the time, the random numbers and the network.
 //!
 //! A run has two phases. The first one has *faults*. In the second one, the *calm*, everything is healed: every call
-//! must finish, all nodes must reach the same state, and all acknowledged data must be there.
+//! must finish, all nodes must reach the same state, and all acknowledged data must be there. A run with *rivals* has
+//! no faults. Its programs compete for the same names from near and far, and no call may starve meanwhile.
 //!
 //! Invariants: nothing depends on the order of a hash map, on a clock or on an address, so a seed always gives the same
 //! run. The trace's hash covers every delivered event.

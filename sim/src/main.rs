@@ -43,6 +43,9 @@ struct Args {
     /// Let programs list directories, and look at their subdirectories or change them
     #[arg(long)]
     walks: bool,
+    /// In place of faults, let near and far programs compete for the same names
+    #[arg(long)]
+    rivals: bool,
     /// Threads; every seed is run by one.
     #[arg(long, default_value_t = 1)]
     jobs: u64,
@@ -79,6 +82,7 @@ fn main() -> ExitCode {
     };
     let plan = |seed| if args.ahead { plan(seed).working_ahead() } else { plan(seed) };
     let plan = |seed| if args.copies { plan(seed).copying() } else { plan(seed) };
+    let plan = |seed| if args.rivals { plan(seed).with_rivals() } else { plan(seed) };
     std::panic::set_hook(Box::new(|_| {})); // a panic is reported as the seed's failure
     let began = Instant::now();
     let next = AtomicU64::new(first);
@@ -136,6 +140,7 @@ fn report_failure(verdict: &Verdict, args: &Args) {
         (args.soft, " --soft"),
         (args.copies, " --copies"),
         (args.walks, " --walks"),
+        (args.rivals, " --rivals"),
     ];
     let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     println!("replay: cargo sim --seed {} --size {}{planted}{flags} --trace\n", verdict.seed, args.size);

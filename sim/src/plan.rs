@@ -47,6 +47,8 @@ pub struct Plan {
     pub copies: bool,
     /// Programs mostly list directories, and look at their subdirectories or change them.
     pub walks: bool,
+    /// There are no faults. Programs at two distant sites run loops on the same names, and each call must end soon.
+    pub rivals: bool,
     /// Mounts work ahead, on a cluster whose version and disks allow it.
     pub ahead: bool,
     /// If they do, one act in this many leaves the home directory of its mount.
@@ -84,6 +86,7 @@ impl Plan {
             soft: false,
             copies: false,
             walks: false,
+            rivals: false,
             ahead: false,
             roams: [5, 25, 100][draw(11, 3) as usize],
             locks_at_home: false,
@@ -107,6 +110,22 @@ impl Plan {
     /// Returns this plan with programs that copy files. Mounts rely on the usual number of extents in one operation then.
     pub fn copying(self) -> Plan {
         Plan { copies: true, extents_at_once: EXTENTS_AT_ONCE, oldest_build: self.oldest_build.max(LAST - 1), ..self }
+    }
+
+    /// Returns this plan with rivals on the newest build.
+    pub fn with_rivals(self) -> Plan {
+        // In a crowd, nobody keeps a delegation for long enough to starve anybody.
+        let (mounts, processes) = [(2, 1), (2, 1), (2, 2), (3, 1), (4, 3)][draw(self.seed, 15, 5) as usize];
+        Plan {
+            rivals: true,
+            mounts,
+            processes,
+            faults_us: 15_000_000,
+            disk: ROOMY,
+            tokens_kept: TOKENS_KEPT,
+            oldest_build: LAST,
+            ..self
+        }
     }
 }
 

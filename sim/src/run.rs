@@ -10,6 +10,8 @@ use baton_core::limits::DELEGATION_LEASE_US;
 
 /// The time in which everything must finish after all faults are healed.
 const CALM_US: u64 = 120_000_000;
+/// The longest time that a call may take beside its rivals.
+const TURN_US: u64 = 8_000_000;
 
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -42,12 +44,19 @@ fn run_world(plan: Plan) -> Verdict {
     let seed = plan.seed;
     let faults_until = plan.faults_us;
     let mut world = World::new(plan);
-    faults::start(&mut world.scene);
+    if !world.scene.plan.rivals {
+        faults::start(&mut world.scene);
+    }
     world.run_until(faults_until, |_| false);
     if world.scene.failure.is_none() {
         calm(&mut world);
     }
     let World { mut scene, nodes, .. } = world;
+    if scene.plan.rivals
+        && let Err(why) = check::turns(&scene.evidence.history, TURN_US)
+    {
+        scene.fail(why);
+    }
     if let Some(lockable) = scene.lockable() {
         scene.evidence.journals.add_left_locks(lockable, &mut scene.evidence.history);
     }

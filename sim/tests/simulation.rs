@@ -136,6 +136,17 @@ fn calls_that_time_out_leave_no_old_copies_and_no_locks() {
 }
 
 #[test]
+fn each_call_gets_its_turn_beside_near_and_far_rivals() {
+    let mut total = Stats::default();
+    for seed in 1..=16 {
+        let verdict = run(Plan::new(seed, Size::Small).working_ahead().with_rivals());
+        total.add(&verdict.stats);
+        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
+    }
+    assert!(total.faults["delegations recalled"] > 0, "{:?}", total.faults);
+}
+
+#[test]
 fn each_mistake_in_working_ahead_is_seen() {
     for planted in Planted::AHEAD {
         let plan = |seed| Plan { planted: Some(planted), ..Plan::new(seed, Size::Small).working_ahead() };

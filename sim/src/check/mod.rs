@@ -16,12 +16,14 @@ mod linear;
 mod locks;
 mod names;
 mod rights;
+mod turns;
 mod versions;
 mod xattrs;
 
 pub(crate) use data::mix;
 pub use data::{WriteId, whole};
 pub use history::{Act, History, LockId, NameId, Record, Saw};
+pub use turns::turns;
 
 /// Checks a history. Returns the number of objects for which the search was given up without a result. The error
 /// describes an impossible observation.

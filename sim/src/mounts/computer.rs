@@ -9,7 +9,7 @@ use crate::kernel::directories::{is_being_changed, is_locked, keeps_from_forgett
 use crate::kernel::{Kernel, Notice, Outcome, PageRead, PageReply};
 use crate::names::{LOG, home_of};
 use crate::planted::Planted;
-use crate::programs::{Held, Pending, Process, as_fcntl, call_of, is_for_anyone, look_at, saw};
+use crate::programs::{Held, Loop, Pending, Process, as_fcntl, call_of, is_for_anyone, look_at, saw};
 use crate::scene::{Event, Fault, Scene};
 use baton_core::meta::ops::GetAttr;
 use baton_core::meta::{Answer, Op};
@@ -24,6 +24,8 @@ pub(super) struct Computer {
     mount: usize,
     kernel: Kernel,
     processes: Vec<Process>,
+    /// The loop of each process, if they are rivals.
+    loops: Vec<Loop>,
     /// The process that waits for each call.
     calls: BTreeMap<CallId, usize>,
     /// Calls by an operator, for which no process waits.
@@ -48,6 +50,7 @@ impl Computer {
             mount,
             kernel: Kernel::default(),
             processes: Vec::new(),
+            loops: Vec::new(),
             calls: BTreeMap::new(),
             orders: BTreeSet::new(),
             next_call: 0,
@@ -65,6 +68,10 @@ impl Computer {
         self.kernel = Kernel::default();
         self.processes.clear();
         self.has_lost = false;
+        if scene.plan.rivals {
+            self.loops =
+                (0..scene.plan.processes).map(|at| Loop::new(&mut scene.rng, (self.mount, at) == (0, 0))).collect();
+        }
         for process in 0..scene.plan.processes {
             scene.stats.processes += 1;
             self.processes.push(Process::new(scene.stats.processes));
@@ -95,7 +102,7 @@ impl Computer {
         if is_copy {
             scene.count("file copied ahead");
         }
-        let strikes = !scene.calm && scene.rng.one_in(if is_copy { 5 } else { 150 });
+        let strikes = !scene.calm && !scene.plan.rivals && scene.rng.one_in(if is_copy { 5 } else { 150 });
         if strikes || scene.evidence.news.is_some() || scene.rng.one_in(scene.plan.roams) {
             scene.evidence.news = look_at(&pending.act).map(|look| (self.mount, look));
         }
@@ -201,6 +208,8 @@ impl Computer {
         }
         let (act, held) = if scene.calm {
             process.last_act()?
+        } else if let Some(its_loop) = self.loops.get_mut(at) {
+            its_loop.next_act(process, &mut scene.rng)
         } else if let Some((_, look)) = scene.evidence.news.take_if(|(of, _)| *of != self.mount) {
             // Sometimes the program removes a new name. Another mount then looks for it, which may be its maker.
             match look {
@@ -490,10 +499,10 @@ impl Computer {
             scene.evidence.news = look_at(act).map(|look| (self.mount, look));
         }
         scene.evidence.history.end(entry, scene.now, saw);
-        let pause = scene.plan.think_us;
+        let pause = self.loops.get(at).map_or(scene.plan.think_us, |its_loop| its_loop.pause);
         let audits = valid.is_some() && process.audits();
         // Bursts of calls fill the journal.
-        let pause = if audits || scene.plan.ahead && scene.rng.one_in(2) {
+        let pause = if audits || scene.plan.ahead && !scene.plan.rivals && scene.rng.one_in(2) {
             100
         } else {
             scene.rng.range(pause / 10, pause * 2)

@@ -61,7 +61,9 @@ impl Shell {
             // This cache has room for a few files only, so copies go back all the time.
             machine.set_caching(Caching { bytes: 6_000, ..Caching::default() });
         }
-        if scene.plan.ahead && !nonce.is_multiple_of(7) {
+        // A mount that never takes a delegation itself starves most easily.
+        let writes_through_one_in = if scene.plan.rivals && self.mount > 0 { 2 } else { 7 };
+        if scene.plan.ahead && !nonce.is_multiple_of(writes_through_one_in) {
             machine.set_durable(Durable::Fsync);
         }
         if nonce.is_multiple_of(3) {

@@ -5,7 +5,9 @@
 
 mod calls;
 mod choice;
+mod loops;
 mod process;
 
 pub(crate) use calls::{as_fcntl, call_of, is_for_anyone, look_at, saw};
+pub(crate) use loops::Loop;
 pub(crate) use process::{Held, Pending, Process};

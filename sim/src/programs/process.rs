@@ -52,6 +52,8 @@ pub(crate) struct Process {
     pub(crate) reads: Option<PageRead>,
     pub(super) open: Vec<Held>,
     pub(super) known: Vec<Ino>,
+    /// The object that the last lookup or creation has found.
+    pub(super) found: Option<Ino>,
     pub(super) dirs: Vec<Ino>,
     /// The home directory of the process's mount, and the newest directories in it.
     pub(super) home: Vec<Ino>,
@@ -80,6 +82,7 @@ impl Process {
             reads: None,
             open: Vec::new(),
             known: Vec::new(),
+            found: None,
             dirs: vec![Ino::ROOT],
             home: Vec::new(),
             created: None,
@@ -165,6 +168,9 @@ impl Process {
 
     /// Updates what the process remembers after an act.
     pub(crate) fn learn(&mut self, act: &Act, saw: &Saw, done: Option<Done>) {
+        if matches!(act, Act::Lookup { .. } | Act::Create { .. }) {
+            self.found = object(saw);
+        }
         match (act, saw) {
             (Act::Create { name: LOG, .. }, Saw::Object(ino)) => self.log = Some(*ino),
             (Act::Create { name: LOG, .. }, _) => self.script.push_front(act.clone()),

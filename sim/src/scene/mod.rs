@@ -58,12 +58,13 @@ impl Scene {
     pub(crate) fn new(plan: Plan) -> Scene {
         let mut rng = Rng::new(plan.seed);
         let delay = [100, 300, 1_000, 20_000][rng.below(4)];
+        let net = if plan.rivals { Network::with_two_sites(&mut rng) } else { Network::new(delay) };
         Scene {
             now: 0,
             rng,
             future: Future::default(),
             trace: Trace::new(plan.trace),
-            net: Network::new(delay),
+            net,
             streams: Streams::default(),
             evidence: Evidence::default(),
             plan,
@@ -147,10 +148,11 @@ impl Scene {
     pub(crate) fn send_to_node(&mut self, id: u64, message: ToNode) {
         let delay = self.rng.delay(self.net.delay_us);
         let Some(stream) = self.streams.get_mut(id).filter(|stream| !stream.broken) else { return };
-        if !self.net.reaches(Address::Mount(stream.mount), Address::Node(stream.node)) {
+        let (from, to) = (Address::Mount(stream.mount), Address::Node(stream.node));
+        if !self.net.reaches(from, to) {
             return self.break_stream(id);
         }
-        stream.to_node_at = stream.to_node_at.max(self.now + delay);
+        stream.to_node_at = stream.to_node_at.max(self.now + delay + self.net.distance(from, to));
         let at = stream.to_node_at;
         self.at(at, Event::ToNode(id, message));
     }
@@ -158,10 +160,11 @@ impl Scene {
     pub(crate) fn send_to_mount(&mut self, node: usize, id: u64, message: ToMount) {
         let delay = self.rng.delay(self.net.delay_us);
         let Some(stream) = self.streams.get_mut(id).filter(|s| !s.broken && s.node == node) else { return };
-        if !self.net.reaches(Address::Node(node), Address::Mount(stream.mount)) {
+        let (from, to) = (Address::Node(node), Address::Mount(stream.mount));
+        if !self.net.reaches(from, to) {
             return self.break_stream(id);
         }
-        stream.to_mount_at = stream.to_mount_at.max(self.now + delay);
+        stream.to_mount_at = stream.to_mount_at.max(self.now + delay + self.net.distance(from, to));
         let at = stream.to_mount_at;
         self.at(at, Event::ToMount(id, message));
     }
