@@ -19,7 +19,7 @@ mod uploads;
 use super::call::CallId;
 use super::io::{Output, SliceFault};
 use super::under_way::JOURNAL;
-use crate::limits::{INLINE_WRITE_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX};
+use crate::limits::{INLINE_WRITE_MAX, REPLAYED_WRITE_MAX};
 use crate::meta::Op;
 use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
 use crate::types::{Cred, Ino, NodeId, SliceId};
@@ -68,8 +68,8 @@ struct Sent {
     number: u64,
     position: u64,
     load: Load,
-    /// Whether the bytes cross the link, which those of a copied file do not.
-    is_carried: bool,
+    /// Whether this is a change that was made ahead, and that tells the link's speed. The bytes of a copied file do not.
+    is_timed: bool,
 }
 
 /// The bytes of a change that was made ahead, and the time of the program's call.
@@ -92,7 +92,7 @@ impl Entry {
 /// Entering.
 impl Journal {
     pub(super) fn is_full(&self) -> bool {
-        self.unsent.len() + self.sent.len() >= JOURNAL_COMMANDS_MAX || self.bytes >= self.pace.room()
+        self.pace.is_full(self.unsent.len() + self.sent.len(), self.bytes)
     }
 
     /// Adds a command that is due at once.
@@ -204,14 +204,15 @@ impl Journal {
     }
 
     pub(super) fn sends(&mut self, &Entry { position, load, ref op, .. }: &Entry, number: u64) {
-        self.sent.push_back(Sent { number, position, load, is_carried: op.plain().source().is_none() });
+        let is_timed = matches!(op, Op::Replay(replay) if replay.op.source().is_none());
+        self.sent.push_back(Sent { number, position, load, is_timed });
     }
 
     pub(super) fn replied(&mut self, number: u64, now: u64) {
         for sent in self.sent.drain(..self.sent.partition_point(|sent| sent.number <= number)) {
             self.applied = sent.position;
             self.bytes -= sent.load.bytes;
-            if sent.is_carried {
+            if sent.is_timed {
                 self.pace.applied(sent.load.bytes, now - sent.load.since);
             }
         }

@@ -1,50 +1,56 @@
-//! Decides when the journal sends changes that nobody waits for, and how many bytes it takes.
+//! Decides when the journal sends changes that nobody waits for, and how many it takes.
 //!
 //! Each sending costs a sync on every node, however few changes it has. So the first change goes at once, and the
 //! pauses grow for as long as more changes follow. A large batch is worth its sync, and takes only the shortest pause.
 //!
-//! Every later command waits for the journal's bytes. So their room follows the speed of the link and the nodes: it
-//! grows with bytes that were applied in time, and shrinks with those that took longer.
+//! Every later command waits for the whole journal, and so does every recall. So the room for commands and bytes follows
+//! the speed of the link and the nodes: it grows with those that were applied in time, and shrinks with the others.
 
-use crate::limits::{JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX};
+use crate::limits::{JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX, SESSION_WINDOW};
 
 pub(super) const PAUSE_MIN_US: u64 = 10_000;
 const PAUSE_MAX_US: u64 = 80_000;
 /// The number of large batches that the journal has room for, so that programs go on while one is on its way.
 const BATCHES: usize = 8;
-const MANY_COMMANDS: u64 = (JOURNAL_COMMANDS_MAX / BATCHES) as u64;
 /// The room for bytes at first and at least, and the time in which they should be applied.
 pub(super) const ROOM_FIRST: usize = 8 << 20;
 const ROOM_MIN: usize = 1 << 20;
 const IN_TIME_US: u64 = 2_000_000;
+/// The least room for commands, which still keeps the window full, and the time in which they should be applied.
+const COMMANDS_MIN: usize = SESSION_WINDOW + SESSION_WINDOW / 4;
+const COMMANDS_IN_TIME_US: u64 = 500_000;
 
 pub(super) struct Pace {
     /// The time of the last sending, and the pause after it.
     sent: u64,
     pause: u64,
     room: usize,
+    commands: usize,
 }
 
 impl Default for Pace {
     fn default() -> Pace {
-        Pace { sent: 0, pause: 0, room: ROOM_FIRST }
+        Pace { sent: 0, pause: 0, room: ROOM_FIRST, commands: JOURNAL_COMMANDS_MAX }
     }
 }
 
 impl Pace {
-    pub(super) fn room(&self) -> usize {
-        self.room
+    /// Whether a journal of this size takes no more changes.
+    pub(super) fn is_full(&self, commands: usize, bytes: usize) -> bool {
+        commands >= self.commands || bytes >= self.room
     }
 
-    /// Notes that bytes were applied this long after the program's call.
+    /// Notes that a change with so many bytes was applied this long after the program's call.
     pub(super) fn applied(&mut self, bytes: usize, took: u64) {
+        let commands = if took <= COMMANDS_IN_TIME_US { self.commands + 1 } else { self.commands - 1 };
+        self.commands = commands.clamp(COMMANDS_MIN, JOURNAL_COMMANDS_MAX);
         let room = if took <= IN_TIME_US { self.room + bytes } else { self.room.saturating_sub(bytes) };
         self.room = room.clamp(ROOM_MIN, JOURNAL_BYTES_MAX);
     }
 
     /// Whether these gathered changes are to be sent now.
     pub(super) fn sends(&mut self, commands: u64, bytes: usize, now: u64) -> bool {
-        let is_large = commands >= MANY_COMMANDS || bytes >= self.room / BATCHES;
+        let is_large = commands as usize >= self.commands / BATCHES || bytes >= self.room / BATCHES;
         let waited = now - self.sent;
         let sends = waited >= if is_large { self.pause.min(PAUSE_MIN_US) } else { self.pause };
         if sends {
@@ -84,8 +90,18 @@ mod tests {
     }
 
     #[test]
+    fn a_far_mount_keeps_little_more_than_a_window_of_commands() {
+        let settled = |round_trip_ms: usize| {
+            let mut pace = Pace::default();
+            (0..10_000).for_each(|_| pace.applied(0, (pace.commands * round_trip_ms * 1_000 / SESSION_WINDOW) as u64));
+            pace.commands / 100
+        };
+        assert_eq!([50, 200, 1_000].map(settled), [40, 25, 12]);
+    }
+
+    #[test]
     fn large_batches_take_the_shortest_pause() {
-        for batch in [(MANY_COMMANDS, 0), (1, ROOM_FIRST / BATCHES)] {
+        for batch in [((JOURNAL_COMMANDS_MAX / BATCHES) as u64, 0), (1, ROOM_FIRST / BATCHES)] {
             assert_eq!(sendings(&mut Pace::default(), batch, 0..50), [0, 10, 20, 30, 40]);
         }
     }

@@ -1,6 +1,6 @@
 use super::pace::{PAUSE_MIN_US, ROOM_FIRST};
 use super::*;
-use crate::limits::XATTR_VALUE_MAX;
+use crate::limits::{JOURNAL_COMMANDS_MAX, XATTR_VALUE_MAX};
 use crate::meta::ops::{CopyRange, Reserve, SetAttr, SetXattr, XattrHow};
 use crate::meta::testing::SET_NOTHING;
 use crate::types::{SessionId, Stamp, XattrName};
@@ -121,5 +121,5 @@ fn copied_bytes_fill_the_journal_and_say_nothing_about_the_link() {
     assert!(journal.is_full());
     send(&mut journal, 0);
     journal.replied(1, 0);
-    assert_eq!((journal.is_full(), journal.pace.room()), (false, ROOM_FIRST));
+    assert!(!journal.is_full() && journal.pace.is_full(0, ROOM_FIRST));
 }
