@@ -170,7 +170,7 @@ impl Inode {
     }
 
     /// Whether the object seems to have no holes. Space beyond the end may hide holes of just the same size. A holder's
-    /// allocated size is then too large until the nodes report theirs.
+    /// allocated size is then wrong until the nodes report theirs.
     pub(crate) fn is_dense(&self) -> bool {
         self.kind != Kind::File || self.allocated == self.size && self.covers == 0
     }

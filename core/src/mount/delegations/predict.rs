@@ -1,7 +1,7 @@
 //! Carries out an operation over the mount's own records, with the same code as a node.
 
-use crate::limits::{REPLAYED_COPY_MAX, REPLAYED_WRITE_MAX};
-use crate::meta::ops::{CopyRange, Create, Rename, RenameHow, Replay, SliceRef, Write, WriteAt, WriteData};
+use crate::limits::{REPLAYED_COPY_MAX, REPLAYED_CUT_MAX, REPLAYED_WRITE_MAX};
+use crate::meta::ops::{CopyRange, Create, Rename, RenameHow, Replay, SetAttr, SliceRef, Write, WriteAt, WriteData};
 use crate::meta::{Answer, Fault, Inode, Key, Op, Stop, Store, Txn, Value, Volume};
 use crate::mount::records::Records;
 use crate::types::{ClusterId, Cred, Errno, Ino, Kind, NodeId, SessionId, SliceId, Stamp, Stamper};
@@ -102,6 +102,10 @@ fn stand_in(records: &Records, op: &Op) -> Option<Op> {
             (rename.dir == rename.new_dir
                 || moved.all(|entry| entry.kind != Kind::Directory && records.is_new(entry.ino)))
             .then(|| op.clone())
+        }
+        &Op::SetAttr(SetAttr { ino, size: Some(size), .. }) => {
+            let file = records.inode(ino)?;
+            (file.size.saturating_sub(size).min(file.allocated) <= REPLAYED_CUT_MAX).then(|| op.clone())
         }
         Op::Link(link) => records.is_new(link.ino).then(|| op.clone()),
         Op::Mkdir(_) | Op::Mknod(_) | Op::Symlink(_) | Op::Unlink(_) | Op::Rmdir(_) => Some(op.clone()),
@@ -320,6 +324,15 @@ mod tests {
         fetch(&world, &mut records);
         let known = |name: &str| records.get(&Key::Xattr(FILE, XattrName::new(name.as_bytes()).unwrap())).ok();
         assert_eq!(["security.capability", "user.mime_type"].map(known), [Some(None), None]);
+    }
+
+    #[test]
+    fn the_nodes_decide_the_truncation_of_a_long_file() {
+        let (world, mut records) = empty();
+        let size = 2 * REPLAYED_CUT_MAX;
+        records.keep([(Key::Inode(FILE), Some(Value::Inode(Inode { size, allocated: size, ..world.inode(FILE) })))], 0);
+        assert_eq!(decide(&mut records, truncate(0)), None);
+        assert!(decide(&mut records, truncate(size - 1)).is_some());
     }
 
     #[test]
