@@ -269,13 +269,13 @@ impl Gate {
         out: &mut Outbox,
     ) {
         self.holders.hears_from(session);
-        if here.leads() {
-            self.claims.applied(session, number, reply, here);
-        }
-        if let Reply::Done(Answer::Delegated(ino)) = *reply
-            && here.state.holder(ino) != Some(session)
-        {
-            self.reclaim(ino, here, out);
+        match *reply {
+            _ if !here.leads() => {}
+            Reply::Done(Answer::Delegated(ino)) if here.state.holder(ino) != Some(session) => {
+                self.claims.refused(session, ino, here.mono());
+                self.holders.reclaim(&[ino], here, out);
+            }
+            _ => self.claims.applied(session, number, reply),
         }
     }
 

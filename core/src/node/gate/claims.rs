@@ -53,15 +53,16 @@ impl Claims {
         }
     }
 
-    /// Notes the reply to a command. A claim ends with the first repetition that need not be repeated again.
-    pub(super) fn applied(&mut self, session: SessionId, number: u64, reply: &Reply, here: &Here) {
-        if let Reply::Done(Answer::Delegated(ino)) = *reply
-            && here.state.holder(ino) != Some(session)
-        {
-            let claim = self.0.entry(session).or_default();
-            claim.inos.extend((claim.inos.len() < CLAIMED_MAX).then_some(ino));
-            (claim.until, claim.repeated_as) = (here.mono() + CLAIM_US, None);
-        } else if let Some(claim) = self.0.get_mut(&session)
+    /// Notes that a command has found an object delegated to another session.
+    pub(super) fn refused(&mut self, session: SessionId, ino: Ino, now: u64) {
+        let claim = self.0.entry(session).or_default();
+        claim.inos.extend((claim.inos.len() < CLAIMED_MAX).then_some(ino));
+        (claim.until, claim.repeated_as) = (now + CLAIM_US, None);
+    }
+
+    /// Notes any other reply. A claim ends with the first repetition that need not be repeated again.
+    pub(super) fn applied(&mut self, session: SessionId, number: u64, reply: &Reply) {
+        if let Some(claim) = self.0.get_mut(&session)
             && claim.repeated_as.take_if(|repeated| *repeated <= number).is_some()
             && !matches!(reply, Reply::Done(Answer::Unfinished | Answer::Delegated(_)))
         {
