@@ -10,7 +10,7 @@ use baton_proto::{GetSlice, PutSlice, SlicesClient, Summed};
 use bytes::Bytes;
 use moka::sync::Cache;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tonic::transport::Channel;
@@ -21,6 +21,7 @@ const PUTS_MAX: usize = 16;
 const PREFETCHES_MAX: usize = 16;
 /// The most parts that wait for their readers: enough for two readers of files whose slices are of the smallest size.
 const PREFETCHED_MAX: usize = 256;
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// The memory that a cached part takes in addition to its bytes.
 const CACHED_BESIDE: u32 = 256;
 /// A part smaller than this is copied out of its receive buffer. Otherwise the small part would keep the whole buffer
@@ -43,7 +44,7 @@ pub(super) struct Slices {
     puts: Arc<Semaphore>,
     prefetches: Arc<Semaphore>,
     cache: Cache<PartKey, Bytes>,
-    prefetched: Mutex<Prefetched>,
+    prefetched: Arc<Mutex<Prefetched>>,
     runtime: Handle,
 }
 
@@ -54,7 +55,8 @@ impl Slices {
             .weigher(|_: &PartKey, bytes: &Bytes| bytes.len() as u32 + CACHED_BESIDE)
             .max_capacity(cache_bytes / 4 * 3)
             .build();
-        let prefetched = Mutex::new(Prefetched::new(PREFETCHED_MAX, cache_bytes / 4));
+        let prefetched = Arc::new(Mutex::new(Prefetched::new(PREFETCHED_MAX, cache_bytes / 4)));
+        runtime.spawn(sweep(prefetched.clone()));
         let [puts, prefetches] = [PUTS_MAX, PREFETCHES_MAX].map(|max| Arc::new(Semaphore::new(max)));
         Slices { bulk, puts, prefetches, cache, prefetched, runtime }
     }
@@ -90,6 +92,14 @@ impl Slices {
             let bytes = if keep { get(client, cache, (None, part)).await } else { fetch(client, part).await };
             tell.send_replace(bytes.ok());
         });
+    }
+}
+
+/// Frees the parts that readers have left behind, until the link's runtime ends.
+async fn sweep(prefetched: Arc<Mutex<Prefetched>>) {
+    loop {
+        tokio::time::sleep(SWEEP_EVERY).await;
+        unpoisoned(prefetched.lock()).sweep(Instant::now());
     }
 }
 
