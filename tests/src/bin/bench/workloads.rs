@@ -169,11 +169,12 @@ fn stat(dir: &Path, i: usize) -> io::Result<()> {
     }
 }
 
-/// Looks at the same files for a while. A single pass would only show whether the kernel's times have just run out.
+/// Looks at the same files for a while. The kernel asks again for each file about once a second, so a shorter run would
+/// only show whether that moment falls into it.
 fn again(n: usize, one: impl Fn(usize) -> io::Result<()>) -> io::Result<Option<Measured>> {
-    const LASTS: Duration = Duration::from_millis(300);
+    let lasts = Duration::from_millis(n.min(5_000) as u64);
     let (start, mut operations) = (Instant::now(), 0);
-    while start.elapsed() < LASTS {
+    while start.elapsed() < lasts {
         (0..n).try_for_each(&one)?;
         operations += n;
     }
