@@ -243,6 +243,11 @@ impl Cache {
         named
     }
 
+    /// Drops the records of a copy, which then only protects what the kernel knows.
+    pub(crate) fn forget_records(&mut self, object: &Object) {
+        self.bytes -= self.get_mut(object).map_or(0, Held::forget_records);
+    }
+
     /// Drops the parts of a directory's listing that have this place.
     pub(super) fn forget_page(&mut self, dir: Ino, place: Cookie) {
         if let Some(held) = self.held.get_mut(&Object::Whole(dir)) {

@@ -109,9 +109,11 @@ impl Held {
         &self.pages
     }
 
-    pub(crate) fn forget_records(&mut self) {
+    /// Drops all records. Returns the memory that they took.
+    pub(super) fn forget_records(&mut self) -> usize {
         self.values.clear();
         self.pages.clear();
+        std::mem::take(&mut self.bytes)
     }
 
     /// Drops the parts of a listing that have this place. Returns the memory that they took.

@@ -121,7 +121,7 @@ impl Kernel {
         inos.retain(|ino| Object::all_of(*ino).into_iter().all(|all| self.leaving.range(all).next().is_none()));
         // Only the records of names have followed the mount's changes.
         for object in inos.iter().flat_map(|ino| [Object::Whole(*ino), Object::Rights(*ino)]) {
-            mount.copies.cache.get_mut(&object).into_iter().for_each(Held::forget_records);
+            mount.copies.cache.forget_records(&object);
         }
         inos
     }

@@ -54,6 +54,9 @@ pub(super) fn moves_to(op: &Op, name: &Object) -> Option<Object> {
 /// Tells the node of copies that the mount has dropped, except for the names of a rename under way. The node has to keep
 /// these on its list, because the kernel may come to know them with the reply.
 pub(super) fn say_given_back(mut objects: Vec<Object>, mount: &mut Context<'_>) {
+    if objects.is_empty() {
+        return;
+    }
     let renames = mount.commands.ops().filter(|op| op.names().len() > 1);
     let renamed = BTreeSet::from_iter(renames.flat_map(names_of));
     objects.retain(|object| !renamed.contains(object));
@@ -120,10 +123,8 @@ impl Kernel {
     /// better, and may now know by one name what it knew by the other. A name that was recalled meanwhile goes back
     /// when the kernel has forgotten it.
     pub(super) fn names_changed(&mut self, op: &Op, mount: &mut Context<'_>) {
-        if let Op::SetAttr(set) = op
-            && let Some(rights) = mount.copies.cache.get_mut(&Object::Rights(set.ino))
-        {
-            rights.forget_records();
+        if let Op::SetAttr(set) = op {
+            mount.copies.cache.forget_records(&Object::Rights(set.ino));
         }
         let names: ArrayVec<Object, 2> = names_of(op).collect();
         let until = names.iter().filter_map(|name| self.known_until(name, mount.copies)).max();
