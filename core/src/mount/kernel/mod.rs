@@ -44,7 +44,7 @@ pub(super) use context::{Context, Programs};
 pub(super) use delegated::Keeps;
 
 use super::call::CallId;
-use super::copies::Copies;
+use super::copies::{Copies, GIVE_BACK_MAX};
 use super::io::Output;
 use super::told::Forget;
 use crate::meta::Fact;
@@ -74,6 +74,8 @@ const QUIET_US: u64 = 5_000_000;
 pub(super) struct Kernel {
     /// Objects that were asked back, and that the kernel may still know.
     leaving: BTreeMap<Object, Leaving>,
+    /// The number of them that the kernel has forgotten, and that wait to go back together.
+    forgotten: usize,
     pages: KernelPages,
     outdated: Outdated,
     locations: Locations,
@@ -142,7 +144,7 @@ impl Kernel {
             }
         }
         self.tell(mount);
-        say_returned(gone, mount.out);
+        say_returned(&gone, mount.out);
         self.give_back_rights(mount);
     }
 
@@ -281,13 +283,27 @@ impl Kernel {
         Vec::new()
     }
 
+    /// Gives an object back if the kernel is done with it. Of many, half go back together, or else all that are over at
+    /// the next tick: each message costs the node a step.
     fn give_back_if_over(&mut self, object: Object, mount: &mut Context<'_>) {
-        if self.leaving.get(&object).is_some_and(|leaving| self.is_over(&object, leaving, mount)) {
-            self.left(object, mount);
-            if self.leaving.len() <= FEW_LEAVING {
-                self.give_back_rights(mount);
-            }
+        if !self.leaving.get(&object).is_some_and(|leaving| self.is_over(&object, leaving, mount)) {
+            return;
         }
+        if self.leaving.len() <= FEW_LEAVING {
+            self.left(vec![object], mount);
+            return self.give_back_rights(mount);
+        }
+        self.forgotten += 1;
+        if 2 * self.forgotten >= self.leaving.len() {
+            self.give_back_all_over(mount);
+        }
+    }
+
+    fn give_back_all_over(&mut self, mount: &mut Context<'_>) {
+        self.forgotten = 0;
+        let over = self.leaving.iter().filter(|(object, leaving)| self.is_over(object, leaving, mount));
+        self.left(over.map(|(object, _)| object.clone()).collect(), mount);
+        self.give_back_rights(mount);
     }
 
     /// Whether the kernel has forgotten what was asked back, or its time with it is over.
@@ -301,13 +317,12 @@ impl Kernel {
         leaving.until <= mount.now || forgot && !is_read()
     }
 
-    /// Gives back an object that the kernel is done with.
-    fn left(&mut self, object: Object, mount: &mut Context<'_>) {
-        match self.leaving.remove(&object) {
-            Some(Leaving { own_will: true, .. }) => own::say_given_back(vec![object], mount),
-            Some(_) => say_returned(vec![object], mount.out),
-            None => {}
-        }
+    /// Gives back objects that the kernel is done with.
+    fn left(&mut self, objects: Vec<Object>, mount: &mut Context<'_>) {
+        let is_unasked = |object: &Object| self.leaving.remove(object).is_some_and(|leaving| leaving.own_will);
+        let (unasked, asked): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_unasked);
+        own::say_given_back(unasked, mount);
+        say_returned(&asked, mount.out);
     }
 
     /// Gives back rights as soon as the kernel no longer uses any name of their object.
@@ -315,21 +330,14 @@ impl Kernel {
         let leaving = &self.leaving;
         let of_rights = leaving.range(Object::Rights(Ino(0))..=Object::Rights(Ino(u64::MAX)));
         let free = of_rights.filter(|(_, rights)| !rights.names.iter().any(|name| leaving.contains_key(name)));
-        for rights in free.map(|(object, _)| object.clone()).collect::<Vec<_>>() {
-            self.left(rights, mount);
-        }
+        self.left(free.map(|(object, _)| object.clone()).collect(), mount);
     }
 
     pub(super) fn tick(&mut self, mount: &mut Context<'_>) {
         self.lookups.sweep(mount.now);
         self.owners.forget_before(mount.programs.calls.finding_names_since().unwrap_or(mount.now));
         self.tell(mount);
-        let over = self.leaving.iter().filter(|(object, leaving)| self.is_over(object, leaving, mount));
-        let over: Vec<Object> = over.map(|(object, _)| object.clone()).collect();
-        for object in over {
-            self.left(object, mount);
-        }
-        self.give_back_rights(mount);
+        self.give_back_all_over(mount);
     }
 
     /// Now and then, gives back copies that nobody used for a while.
@@ -375,8 +383,6 @@ impl Kernel {
     }
 }
 
-fn say_returned(objects: Vec<Object>, out: &mut Vec<Output>) {
-    if !objects.is_empty() {
-        out.push(Output::Tell(ToNode::Returned(objects)));
-    }
+fn say_returned(objects: &[Object], out: &mut Vec<Output>) {
+    out.extend(objects.chunks(GIVE_BACK_MAX).map(|some| Output::Tell(ToNode::Returned(some.to_vec()))));
 }
