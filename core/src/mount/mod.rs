@@ -544,9 +544,9 @@ impl MountMachine {
 
     /// Lets the kernel's part see the parts on which its knowledge depends.
     fn with_kernel<T>(&mut self, act: impl FnOnce(&mut Kernel, &mut Context<'_>) -> T) -> T {
-        let (now, commands) = (self.now, self.session.commands());
+        let (now, commands, delegated) = (self.now, self.session.commands(), &self.delegations.records);
         let programs = Programs { calls: &self.calls, handles: &self.handles, is_silent: self.hearing.is_silent(now) };
-        let mut mount = Context { now, programs, commands, copies: &mut self.copies, out: &mut self.out };
+        let mut mount = Context { now, programs, commands, delegated, copies: &mut self.copies, out: &mut self.out };
         act(&mut self.kernel, &mut mount)
     }
 }

@@ -187,6 +187,7 @@ impl MountMachine {
             self.cover_answer(query, &reply);
             self.go_on(call, |running| running.answered(reply, kept && is_current, now));
         } else {
+            self.delegations.keep_unused(now);
             self.park(call);
         }
         if self.copies.is_nearly_full() {

@@ -17,6 +17,8 @@ const UNLINKED_US: u64 = 1_200_000;
 const WITH_A_RECALL_US: u64 = 200_000;
 /// The time after which an unused directory is returned while there is little room for names.
 const CROWDED_US: u64 = 1_000_000;
+/// The time in which a far mount repeats a question.
+const KEPT_US: u64 = 2_000_000;
 const SWEEP_US: u64 = 200_000;
 
 impl Delegations {
@@ -37,6 +39,12 @@ impl Delegations {
     pub(crate) fn close_until(&mut self, until: u64, now: u64) {
         self.closed_until = self.closed_until.max(until);
         self.records.are_closed |= now < until;
+    }
+
+    /// Returns no unused objects for a while. A listing is repeated until none of its entries is being returned, which
+    /// could take long if each sweep returned some more.
+    pub(crate) fn keep_unused(&mut self, now: u64) {
+        self.keeps_until = now + KEPT_US;
     }
 
     /// Has an object returned, and not asked for again for a while.
@@ -92,7 +100,9 @@ impl Delegations {
         }
         self.swept = now;
         self.habits.sweep(now);
-        self.let_go(|object| object.used + UNUSED_US <= now);
+        if now >= self.keeps_until {
+            self.let_go(|object| object.used + UNUSED_US <= now);
+        }
         let orphans =
             self.records.iter().filter(|(_, object)| object.inode.nlink == 0 && object.used + UNLINKED_US <= now);
         self.leaving.extend(orphans.map(|(ino, _)| ino).filter(|ino| !handles.have(*ino)));

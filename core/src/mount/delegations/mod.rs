@@ -83,6 +83,8 @@ pub(super) struct Delegations {
     is_ending: bool,
     /// The time until which the kernel may know things that the mount has lost track of.
     closed_until: u64,
+    /// The time until which unused objects stay, because an answer is being asked for again.
+    keeps_until: u64,
     active_until: u64,
     swept: u64,
 }

@@ -97,7 +97,7 @@ impl Kernel {
         match &running.call {
             Call::Ask(Query::ReadDir(list)) if list.attrs && !self.disputes.have(list.ino) => match outcome {
                 Ok(End::Done(Done::Answer(Answer::Listing { entries, .. }))) => {
-                    self.listings.let_kernel_keep(list.ino, entries, mount.copies, mount.now)
+                    self.listings.let_kernel_keep(list.ino, entries, mount)
                 }
                 _ => Valid::default(),
             },

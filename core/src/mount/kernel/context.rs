@@ -3,6 +3,7 @@
 use crate::mount::copies::Copies;
 use crate::mount::handles::Handles;
 use crate::mount::io::Output;
+use crate::mount::records::Records;
 use crate::mount::session::Commands;
 use crate::mount::under_way::Calls;
 
@@ -19,6 +20,7 @@ pub(crate) struct Context<'m> {
     pub(crate) programs: Programs<'m>,
     /// This mount's commands that have no reply yet.
     pub(crate) commands: &'m Commands,
+    pub(crate) delegated: &'m Records,
     pub(crate) copies: &'m mut Copies,
     pub(crate) out: &'m mut Vec<Output>,
 }

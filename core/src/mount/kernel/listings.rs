@@ -10,9 +10,9 @@
 //!   place and cannot move it, the kernel skips that entry and looks it up later ([`locations`](super::locations)).
 //! * A directory whose names other mounts change is left out. Each change would wait for a notice to the kernel.
 
+use super::Context;
 use super::owners::let_kernel_keep_entry;
 use crate::meta::DirEntry;
-use crate::mount::copies::Copies;
 use crate::mount::told::Valid;
 use crate::types::{Ino, Kind, Object};
 use std::collections::BTreeMap;
@@ -51,7 +51,8 @@ impl Listings {
     }
 
     /// Returns until when the kernel may keep these entries. It may not unless the mount has copies of all the files.
-    pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], copies: &mut Copies, now: u64) -> Valid {
+    pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], mount: &mut Context<'_>) -> Valid {
+        let (times, copies, now) = ((time_to_keep(dir, mount), LATE_US), &mut *mount.copies, mount.now);
         let name = |entry: &DirEntry| Object::Entry(dir, entry.name.clone());
         let is_file = |entry: &&DirEntry| entry.kind != Kind::Directory;
         let is_held = |entry: &DirEntry| copies.cache.holds_all_of(&name(entry), entry.ino);
@@ -60,7 +61,6 @@ impl Listings {
         }
         let subdirectories =
             !self.leaves_out_subdirectories && entries.iter().filter(|entry| !is_file(entry)).all(is_held);
-        let times = (time_to_keep(dir, copies, now), LATE_US);
         let keep = |entry: &DirEntry| let_kernel_keep_entry(copies, &name(entry), entry.ino, times, now);
         let kept = entries.iter().filter(|entry| subdirectories || is_file(entry)).map(keep);
         let until = kept.map(|valid| valid.entry.min(valid.attr)).min().unwrap_or(0);
@@ -71,9 +71,12 @@ impl Listings {
 /// Returns for how long the kernel may keep the entries of a directory: until a program has read them all and looked at
 /// each, or for half as long as the directory has not changed. No sweep can free the copies meanwhile, so a quiet
 /// directory gets no more of it than a walk needs to fill the cache, and none while walks go round a full one.
-fn time_to_keep(dir: Ino, copies: &Copies, now: u64) -> u64 {
-    let Some(dir) = copies.cache.inode(dir) else { return KEPT_MIN_US };
-    let unchanged = u64::try_from(copies.lease.date.age(dir.ctime, now)).unwrap_or(0);
+fn time_to_keep(dir: Ino, Context { copies, delegated, now, .. }: &Context<'_>) -> u64 {
+    let (names, unchanged) = match (delegated.inode(dir), copies.cache.inode(dir)) {
+        (Some(own), _) => (own.size, 0),
+        (_, Some(dir)) => (dir.size, u64::try_from(copies.lease.date.age(dir.ctime, *now)).unwrap_or(0)),
+        _ => (0, 0),
+    };
     let until_full = if copies.are_in_cycle() { 0 } else { copies.room_in_files() as u64 * ENTRY_US };
-    dir.size.saturating_mul(ENTRY_US).max(until_full.min(unchanged / 2)).clamp(KEPT_MIN_US, KEPT_MAX_US)
+    names.saturating_mul(ENTRY_US).max(until_full.min(unchanged / 2)).clamp(KEPT_MIN_US, KEPT_MAX_US)
 }

@@ -6,7 +6,7 @@ use crate::meta::ops::{
     Create, GetAttr, Link, Lookup, LookupName, Mkdir, ReadDir, Rename, RenameHow, Return, Rmdir, SetAttr, Unlink,
 };
 use crate::meta::testing::World;
-use crate::meta::{Key, Terms, Value};
+use crate::meta::{Entry, Inode, Key, Terms, Value};
 use crate::types::{Cookie, Object};
 
 pub(super) const DIR: Ino = Ino(100);
@@ -26,7 +26,8 @@ impl Script {
 
     /// Answers the question for the terms, this many seconds after the first one.
     pub(super) fn grant_terms(&mut self, seconds: i64) {
-        let question = |message| if let ToNode::Ask { id, .. } = message { Some(id) } else { None };
+        let question =
+            |message| if let ToNode::Ask { id, query: Query::GetTerms(_), .. } = message { Some(id) } else { None };
         let id = self.told().into_iter().find_map(question).expect("the mount asks for the terms");
         let date = Stamp { secs: TODAY.secs + seconds, ..TODAY };
         let terms = Terms {
@@ -394,6 +395,26 @@ fn an_orphan_is_opened_again_only_while_its_user_has_it_open() {
 }
 
 #[test]
+fn unused_objects_stay_while_a_question_is_repeated_because_of_a_return() {
+    let returns_while_it_sees = |version| {
+        let mut s = Script::making_a_directory();
+        s.directory_comes();
+        for second in 1..=11 {
+            s.out.clear();
+            s.wait(1_000_000);
+            s.grant_terms(second);
+            s.call(Call::Ask(GetAttr { ino: FILE }.into()));
+            for message in s.told() {
+                let (ToNode::Ask { id, .. }, attr) = (message, Attr { version, ..attr(FILE.0) }) else { continue };
+                s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr)), facts: Vec::new() });
+            }
+        }
+        s.returns_directory()
+    };
+    assert_eq!([Version(1), Version::DELEGATED].map(returns_while_it_sees), [true, false]);
+}
+
+#[test]
 fn an_open_orphan_stays_delegated_during_a_pause() {
     let mut s = Script::with_an_orphan();
     s.wait(1_400_000);
@@ -408,6 +429,24 @@ fn lookups_in_a_delegated_directory_fill_no_more_than_the_cache() {
         s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name(&number.to_string())) }.into()));
     }
     assert!((10..100).contains(&s.mount.stats().copies), "{:?}", s.mount.stats());
+}
+
+#[test]
+fn the_kernel_keeps_the_entries_of_a_long_delegated_directory_for_longer() {
+    let kept_us = |names: u64| {
+        let mut s = Script::with_a_new_file();
+        let records = &mut s.mount.delegations.records;
+        for number in 1..names {
+            let entry = Entry { ino: FILE, kind: Kind::File, cookie: Cookie(100 + number) };
+            records.keep_name(DIR, name(&number.to_string()), Some(entry));
+        }
+        let dir = Inode { size: names, next_cookie: Cookie(100 + names), ..records.inode(DIR).unwrap().clone() };
+        records.keep([(Key::Inode(DIR), Some(Value::Inode(dir)))], s.now);
+        s.out.clear();
+        s.call(Call::Ask(ReadDir { ino: DIR, after: Cookie(0), max: 1, attrs: true }.into()));
+        s.valid().unwrap().entry - s.now
+    };
+    assert_eq!([1, 30_000].map(kept_us), [100_000, 300_000]);
 }
 
 #[test]
