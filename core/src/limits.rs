@@ -181,7 +181,7 @@ pub const REPLAYED_WRITE_MAX: usize = 1024 * 1024;
 /// than two for each piece.
 pub const REPLAYED_COPY_MAX: u64 = EXTENTS_AT_ONCE as u64 / 2 * INLINE_PIECE;
 /// The most bytes that a mount cuts off a file ahead. The nodes may have to free all their extents before they can replay
-/// later writes to the file, and the whole log waits meanwhile.
+/// later writes to the file, and the whole log waits meanwhile. These bytes take 32 steps if they were written in pages.
 pub const REPLAYED_CUT_MAX: u64 = 64 * 1024 * 1024;
 
 /// The longest pause within a pattern of calls from which a mount guesses the next ones. A person who types `ls` twice

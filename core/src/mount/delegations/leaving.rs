@@ -17,7 +17,7 @@ const UNLINKED_US: u64 = 1_200_000;
 const WITH_A_RECALL_US: u64 = 200_000;
 /// The time after which an unused directory is returned while there is little room for names.
 const CROWDED_US: u64 = 1_000_000;
-/// The time in which a far mount repeats a question.
+/// The time for which [`Delegations::keep_unused`] lasts: a far mount has repeated its question by then.
 const KEPT_US: u64 = 2_000_000;
 const SWEEP_US: u64 = 200_000;
 
@@ -41,7 +41,7 @@ impl Delegations {
         self.records.are_closed |= now < until;
     }
 
-    /// Returns no unused objects for a while. A listing is repeated until none of its entries is being returned, which
+    /// Keeps unused objects for twice as long. A listing is repeated until none of its entries is being returned, which
     /// could take long if each sweep returned some more.
     pub(crate) fn keep_unused(&mut self, now: u64) {
         self.keeps_until = now + KEPT_US;
@@ -100,9 +100,8 @@ impl Delegations {
         }
         self.swept = now;
         self.habits.sweep(now);
-        if now >= self.keeps_until {
-            self.let_go(|object| object.used + UNUSED_US <= now);
-        }
+        let unused = if now < self.keeps_until { 2 * UNUSED_US } else { UNUSED_US };
+        self.let_go(|object| object.used + unused <= now);
         let orphans =
             self.records.iter().filter(|(_, object)| object.inode.nlink == 0 && object.used + UNLINKED_US <= now);
         self.leaving.extend(orphans.map(|(ino, _)| ino).filter(|ino| !handles.have(*ino)));

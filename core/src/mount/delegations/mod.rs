@@ -83,7 +83,7 @@ pub(super) struct Delegations {
     is_ending: bool,
     /// The time until which the kernel may know things that the mount has lost track of.
     closed_until: u64,
-    /// The time until which unused objects stay, because an answer is being asked for again.
+    /// The time until which unused objects stay for longer, because a question is being repeated.
     keeps_until: u64,
     active_until: u64,
     swept: u64,

@@ -24,33 +24,34 @@ pub(super) struct Pace {
     /// The time of the last sending, and the pause after it.
     sent: u64,
     pause: u64,
-    room: usize,
-    commands: usize,
+    /// The present room.
+    bytes_max: usize,
+    commands_max: usize,
 }
 
 impl Default for Pace {
     fn default() -> Pace {
-        Pace { sent: 0, pause: 0, room: ROOM_FIRST, commands: JOURNAL_COMMANDS_MAX }
+        Pace { sent: 0, pause: 0, bytes_max: ROOM_FIRST, commands_max: JOURNAL_COMMANDS_MAX }
     }
 }
 
 impl Pace {
     /// Whether a journal of this size takes no more changes.
     pub(super) fn is_full(&self, commands: usize, bytes: usize) -> bool {
-        commands >= self.commands || bytes >= self.room
+        commands >= self.commands_max || bytes >= self.bytes_max
     }
 
     /// Notes that a change with so many bytes was applied this long after the program's call.
     pub(super) fn applied(&mut self, bytes: usize, took: u64) {
-        let commands = if took <= COMMANDS_IN_TIME_US { self.commands + 1 } else { self.commands - 1 };
-        self.commands = commands.clamp(COMMANDS_MIN, JOURNAL_COMMANDS_MAX);
-        let room = if took <= IN_TIME_US { self.room + bytes } else { self.room.saturating_sub(bytes) };
-        self.room = room.clamp(ROOM_MIN, JOURNAL_BYTES_MAX);
+        let commands = if took <= COMMANDS_IN_TIME_US { self.commands_max + 1 } else { self.commands_max - 1 };
+        self.commands_max = commands.clamp(COMMANDS_MIN, JOURNAL_COMMANDS_MAX);
+        let room = if took <= IN_TIME_US { self.bytes_max + bytes } else { self.bytes_max.saturating_sub(bytes) };
+        self.bytes_max = room.clamp(ROOM_MIN, JOURNAL_BYTES_MAX);
     }
 
     /// Whether these gathered changes are to be sent now.
     pub(super) fn sends(&mut self, commands: u64, bytes: usize, now: u64) -> bool {
-        let is_large = commands as usize >= self.commands / BATCHES || bytes >= self.room / BATCHES;
+        let is_large = commands as usize >= self.commands_max / BATCHES || bytes >= self.bytes_max / BATCHES;
         let waited = now - self.sent;
         let sends = waited >= if is_large { self.pause.min(PAUSE_MIN_US) } else { self.pause };
         if sends {
@@ -83,8 +84,8 @@ mod tests {
     fn the_room_settles_at_about_the_bytes_that_are_applied_in_time() {
         let settled = |bytes_a_second: usize| {
             let mut pace = Pace::default();
-            (0..1_000).for_each(|_| pace.applied(1 << 20, (pace.room * 1_000_000 / bytes_a_second) as u64));
-            pace.room >> 20
+            (0..1_000).for_each(|_| pace.applied(1 << 20, (pace.bytes_max * 1_000_000 / bytes_a_second) as u64));
+            pace.bytes_max >> 20
         };
         assert_eq!([100_000, 10 << 20, 1 << 30].map(settled), [1, 20, 64]);
     }
@@ -93,8 +94,9 @@ mod tests {
     fn a_far_mount_keeps_little_more_than_a_window_of_commands() {
         let settled = |round_trip_ms: usize| {
             let mut pace = Pace::default();
-            (0..10_000).for_each(|_| pace.applied(0, (pace.commands * round_trip_ms * 1_000 / SESSION_WINDOW) as u64));
-            pace.commands / 100
+            (0..10_000)
+                .for_each(|_| pace.applied(0, (pace.commands_max * round_trip_ms * 1_000 / SESSION_WINDOW) as u64));
+            pace.commands_max / 100
         };
         assert_eq!([50, 200, 1_000].map(settled), [40, 25, 12]);
     }

@@ -52,7 +52,8 @@ impl Listings {
 
     /// Returns until when the kernel may keep these entries. It may not unless the mount has copies of all the files.
     pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], mount: &mut Context<'_>) -> Valid {
-        let (times, copies, now) = ((time_to_keep(dir, mount), LATE_US), &mut *mount.copies, mount.now);
+        let times = (time_to_keep(dir, mount), LATE_US);
+        let (copies, now) = (&mut *mount.copies, mount.now);
         let name = |entry: &DirEntry| Object::Entry(dir, entry.name.clone());
         let is_file = |entry: &&DirEntry| entry.kind != Kind::Directory;
         let is_held = |entry: &DirEntry| copies.cache.holds_all_of(&name(entry), entry.ino);

@@ -67,6 +67,8 @@ const SWEEP_US: u64 = 1_000_000;
 const SWEEP_FULL_US: u64 = 50_000;
 /// If more objects than this are leaving, the mount looks through all of them only with each tick.
 pub(super) const FEW_LEAVING: usize = 64;
+/// The objects that still go back one by one after each batch, so that a small recall does not wait beside a large one.
+const SINGLE_RETURNS: usize = 8;
 /// A file counts as quiet when its last change is this long ago.
 const QUIET_US: u64 = 5_000_000;
 
@@ -74,7 +76,7 @@ const QUIET_US: u64 = 5_000_000;
 pub(super) struct Kernel {
     /// Objects that were asked back, and that the kernel may still know.
     leaving: BTreeMap<Object, Leaving>,
-    /// The number of them that the kernel has forgotten, and that wait to go back together.
+    /// The number of them that the kernel has forgotten since the last batch went back.
     forgotten: usize,
     pages: KernelPages,
     outdated: Outdated,
@@ -283,8 +285,8 @@ impl Kernel {
         Vec::new()
     }
 
-    /// Gives an object back if the kernel is done with it. Of many, half go back together, or else all that are over at
-    /// the next tick: each message costs the node a step.
+    /// Gives an object back if the kernel is done with it. Each message costs the node a step, so many objects go back
+    /// in batches: when half of them are over, or at the next tick.
     fn give_back_if_over(&mut self, object: Object, mount: &mut Context<'_>) {
         if !self.leaving.get(&object).is_some_and(|leaving| self.is_over(&object, leaving, mount)) {
             return;
@@ -294,7 +296,9 @@ impl Kernel {
             return self.give_back_rights(mount);
         }
         self.forgotten += 1;
-        if 2 * self.forgotten >= self.leaving.len() {
+        if self.forgotten <= SINGLE_RETURNS {
+            self.left(vec![object], mount);
+        } else if 2 * self.forgotten >= self.leaving.len() {
             self.give_back_all_over(mount);
         }
     }
@@ -319,8 +323,14 @@ impl Kernel {
 
     /// Gives back objects that the kernel is done with.
     fn left(&mut self, objects: Vec<Object>, mount: &mut Context<'_>) {
-        let is_unasked = |object: &Object| self.leaving.remove(object).is_some_and(|leaving| leaving.own_will);
-        let (unasked, asked): (Vec<_>, Vec<_>) = objects.into_iter().partition(is_unasked);
+        let (mut unasked, mut asked) = (Vec::new(), Vec::new());
+        for object in objects {
+            match self.leaving.remove(&object) {
+                Some(Leaving { own_will: true, .. }) => unasked.push(object),
+                Some(_) => asked.push(object),
+                None => {}
+            }
+        }
         own::say_given_back(unasked, mount);
         say_returned(&asked, mount.out);
     }

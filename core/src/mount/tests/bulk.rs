@@ -204,7 +204,16 @@ fn many_recalled_files_go_back_in_few_messages_without_waiting_for_a_tick() {
     reader.recall(files);
     let count = |message| if let ToNode::Returned(objects) = message { Some(objects.len()) } else { None };
     let returned = Vec::from_iter(reader.script.told().into_iter().filter_map(count));
-    assert!(returned.iter().sum::<usize>() == 2_000 && returned.len() < 100, "{returned:?}");
+    assert!(returned.iter().sum::<usize>() == 2_000 && returned.len() < 200, "{returned:?}");
+}
+
+#[test]
+fn a_small_recall_does_not_wait_for_a_large_one() {
+    let mut reader = Reader::with_files(200);
+    let files = Vec::from_iter((0..200).map(|number| reader.look_up(number)));
+    reader.script.says(ToMount::Recall(files[1..].iter().copied().map(Object::Whole).collect()));
+    reader.recall([files[0]]);
+    assert!(reader.script.told().contains(&ToNode::Returned(vec![Object::Whole(files[0])])));
 }
 
 #[test]

@@ -169,8 +169,8 @@ fn stat(dir: &Path, i: usize) -> io::Result<()> {
     }
 }
 
-/// Looks at the same files for a while. The kernel asks again for each file about once a second, so a shorter run would
-/// only show whether that moment falls into it.
+/// Looks at the same files for a millisecond each, and for 5 s at most. The kernel asks again for each file about once a
+/// second, so a short run would only show whether that moment falls into it.
 fn again(n: usize, one: impl Fn(usize) -> io::Result<()>) -> io::Result<Option<Measured>> {
     let lasts = Duration::from_millis(n.min(5_000) as u64);
     let (start, mut operations) = (Instant::now(), 0);
