@@ -44,7 +44,7 @@ struct Args {
     #[arg(long)]
     walks: bool,
     /// In place of faults, let near and far programs compete for the same names
-    #[arg(long)]
+    #[arg(long, requires = "ahead")]
     rivals: bool,
     /// Threads; every seed is run by one.
     #[arg(long, default_value_t = 1)]

@@ -120,7 +120,7 @@ impl Plan {
             rivals: true,
             mounts,
             processes,
-            faults_us: 15_000_000,
+            faults_us: 25_000_000,
             disk: ROOMY,
             tokens_kept: TOKENS_KEPT,
             oldest_build: LAST,

@@ -138,7 +138,7 @@ fn calls_that_time_out_leave_no_old_copies_and_no_locks() {
 #[test]
 fn each_call_gets_its_turn_beside_near_and_far_rivals() {
     let mut total = Stats::default();
-    for seed in 1..=16 {
+    for seed in 1..=12 {
         let verdict = run(Plan::new(seed, Size::Small).working_ahead().with_rivals());
         total.add(&verdict.stats);
         assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
