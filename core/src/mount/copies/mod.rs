@@ -43,7 +43,7 @@ use messages::Messages;
 use std::collections::BTreeMap;
 
 /// The most objects that one message gives back.
-pub(super) const GIVE_BACK_MAX: usize = 4_096;
+const GIVE_BACK_MAX: usize = 4_096;
 /// The most ordinary copies that only save questions. The others are kept for those that protect pages.
 const SAVING_MAX: usize = COPIES_OF_MOUNT_MAX / 4 * 3;
 /// The memory that the copies of a listed file take, roughly.

@@ -44,7 +44,7 @@ pub(super) use context::{Context, Programs};
 pub(super) use delegated::Keeps;
 
 use super::call::CallId;
-use super::copies::{Copies, GIVE_BACK_MAX};
+use super::copies::Copies;
 use super::io::Output;
 use super::told::Forget;
 use crate::meta::Fact;
@@ -67,8 +67,6 @@ const SWEEP_US: u64 = 1_000_000;
 const SWEEP_FULL_US: u64 = 50_000;
 /// If more objects than this are leaving, the mount looks through all of them only with each tick.
 pub(super) const FEW_LEAVING: usize = 64;
-/// The objects that still go back one by one after each batch, so that a small recall does not wait beside a large one.
-const SINGLE_RETURNS: usize = 8;
 /// A file counts as quiet when its last change is this long ago.
 const QUIET_US: u64 = 5_000_000;
 
@@ -76,8 +74,6 @@ const QUIET_US: u64 = 5_000_000;
 pub(super) struct Kernel {
     /// Objects that were asked back, and that the kernel may still know.
     leaving: BTreeMap<Object, Leaving>,
-    /// The number of them that the kernel has forgotten since the last batch went back.
-    forgotten: usize,
     pages: KernelPages,
     outdated: Outdated,
     locations: Locations,
@@ -146,7 +142,7 @@ impl Kernel {
             }
         }
         self.tell(mount);
-        say_returned(&gone, mount.out);
+        say_returned(gone, mount.out);
         self.give_back_rights(mount);
     }
 
@@ -285,29 +281,13 @@ impl Kernel {
         Vec::new()
     }
 
-    /// Gives an object back if the kernel is done with it. Each message costs the node a step, so many objects go back
-    /// in batches: when half of them are over, or at the next tick.
     fn give_back_if_over(&mut self, object: Object, mount: &mut Context<'_>) {
-        if !self.leaving.get(&object).is_some_and(|leaving| self.is_over(&object, leaving, mount)) {
-            return;
+        if self.leaving.get(&object).is_some_and(|leaving| self.is_over(&object, leaving, mount)) {
+            self.left(object, mount);
+            if self.leaving.len() <= FEW_LEAVING {
+                self.give_back_rights(mount);
+            }
         }
-        if self.leaving.len() <= FEW_LEAVING {
-            self.left(vec![object], mount);
-            return self.give_back_rights(mount);
-        }
-        self.forgotten += 1;
-        if self.forgotten <= SINGLE_RETURNS {
-            self.left(vec![object], mount);
-        } else if 2 * self.forgotten >= self.leaving.len() {
-            self.give_back_all_over(mount);
-        }
-    }
-
-    fn give_back_all_over(&mut self, mount: &mut Context<'_>) {
-        self.forgotten = 0;
-        let over = self.leaving.iter().filter(|(object, leaving)| self.is_over(object, leaving, mount));
-        self.left(over.map(|(object, _)| object.clone()).collect(), mount);
-        self.give_back_rights(mount);
     }
 
     /// Whether the kernel has forgotten what was asked back, or its time with it is over.
@@ -321,18 +301,13 @@ impl Kernel {
         leaving.until <= mount.now || forgot && !is_read()
     }
 
-    /// Gives back objects that the kernel is done with.
-    fn left(&mut self, objects: Vec<Object>, mount: &mut Context<'_>) {
-        let (mut unasked, mut asked) = (Vec::new(), Vec::new());
-        for object in objects {
-            match self.leaving.remove(&object) {
-                Some(Leaving { own_will: true, .. }) => unasked.push(object),
-                Some(_) => asked.push(object),
-                None => {}
-            }
+    /// Gives back an object that the kernel is done with.
+    fn left(&mut self, object: Object, mount: &mut Context<'_>) {
+        match self.leaving.remove(&object) {
+            Some(Leaving { own_will: true, .. }) => own::say_given_back(vec![object], mount),
+            Some(_) => say_returned(vec![object], mount.out),
+            None => {}
         }
-        own::say_given_back(unasked, mount);
-        say_returned(&asked, mount.out);
     }
 
     /// Gives back rights as soon as the kernel no longer uses any name of their object.
@@ -340,14 +315,21 @@ impl Kernel {
         let leaving = &self.leaving;
         let of_rights = leaving.range(Object::Rights(Ino(0))..=Object::Rights(Ino(u64::MAX)));
         let free = of_rights.filter(|(_, rights)| !rights.names.iter().any(|name| leaving.contains_key(name)));
-        self.left(free.map(|(object, _)| object.clone()).collect(), mount);
+        for rights in free.map(|(object, _)| object.clone()).collect::<Vec<_>>() {
+            self.left(rights, mount);
+        }
     }
 
     pub(super) fn tick(&mut self, mount: &mut Context<'_>) {
         self.lookups.sweep(mount.now);
         self.owners.forget_before(mount.programs.calls.finding_names_since().unwrap_or(mount.now));
         self.tell(mount);
-        self.give_back_all_over(mount);
+        let over = self.leaving.iter().filter(|(object, leaving)| self.is_over(object, leaving, mount));
+        let over: Vec<Object> = over.map(|(object, _)| object.clone()).collect();
+        for object in over {
+            self.left(object, mount);
+        }
+        self.give_back_rights(mount);
     }
 
     /// Now and then, gives back copies that nobody used for a while.
@@ -393,6 +375,8 @@ impl Kernel {
     }
 }
 
-fn say_returned(objects: &[Object], out: &mut Vec<Output>) {
-    out.extend(objects.chunks(GIVE_BACK_MAX).map(|some| Output::Tell(ToNode::Returned(some.to_vec()))));
+fn say_returned(objects: Vec<Object>, out: &mut Vec<Output>) {
+    if !objects.is_empty() {
+        out.push(Output::Tell(ToNode::Returned(objects)));
+    }
 }

@@ -54,9 +54,6 @@ pub(super) fn moves_to(op: &Op, name: &Object) -> Option<Object> {
 /// Tells the node of copies that the mount has dropped, except for the names of a rename under way. The node has to keep
 /// these on its list, because the kernel may come to know them with the reply.
 pub(super) fn say_given_back(mut objects: Vec<Object>, mount: &mut Context<'_>) {
-    if objects.is_empty() {
-        return;
-    }
     let renames = mount.commands.ops().filter(|op| op.names().len() > 1);
     let renamed = BTreeSet::from_iter(renames.flat_map(names_of));
     objects.retain(|object| !renamed.contains(object));

@@ -137,9 +137,9 @@ impl Reader {
         }
     }
 
-    /// Recalls these files or directories, whose attributes the kernel forgets at once.
-    fn recall(&mut self, inos: impl IntoIterator<Item = Ino>) {
-        let objects = Vec::from_iter(inos.into_iter().map(Object::Whole));
+    /// Recalls these directories, whose attributes the kernel forgets at once.
+    fn recall(&mut self, dirs: impl IntoIterator<Item = Ino>) {
+        let objects = Vec::from_iter(dirs.into_iter().map(Object::Whole));
         self.script.says(ToMount::Recall(objects.clone()));
         objects.into_iter().for_each(|object| self.script.forgot(object, true));
     }
@@ -194,26 +194,6 @@ impl Reader {
     fn walk(&mut self, dir: Ino) -> usize {
         1 + self.list(dir).into_iter().map(|below| self.walk(below)).sum::<usize>()
     }
-}
-
-#[test]
-fn many_recalled_files_go_back_in_few_messages_without_waiting_for_a_tick() {
-    let mut reader = Reader::with_files(2_000);
-    let files = Vec::from_iter((0..2_000).map(|number| reader.look_up(number)));
-    reader.script.out.clear();
-    reader.recall(files);
-    let count = |message| if let ToNode::Returned(objects) = message { Some(objects.len()) } else { None };
-    let returned = Vec::from_iter(reader.script.told().into_iter().filter_map(count));
-    assert!(returned.iter().sum::<usize>() == 2_000 && returned.len() < 200, "{returned:?}");
-}
-
-#[test]
-fn a_small_recall_does_not_wait_for_a_large_one() {
-    let mut reader = Reader::with_files(200);
-    let files = Vec::from_iter((0..200).map(|number| reader.look_up(number)));
-    reader.script.says(ToMount::Recall(files[1..].iter().copied().map(Object::Whole).collect()));
-    reader.recall([files[0]]);
-    assert!(reader.script.told().contains(&ToNode::Returned(vec![Object::Whole(files[0])])));
 }
 
 #[test]
