@@ -13,6 +13,7 @@ use std::cell::Cell;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
+use tokio::task::AbortHandle;
 
 /// The interval at which the link looks whether the mount's node still leads, or runs at all.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -126,11 +127,12 @@ impl Link for LocalLink {
         Some(reply)
     }
 
-    fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) {
-        let Some(slices) = self.node().map(|node| node.slices().clone()) else {
-            return done(Err(SliceFault::Unreachable));
-        };
-        self.bulk.spawn(async move { done(slices.put(id, Summed::new(data), file).await) });
+    fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) -> Option<AbortHandle> {
+        match self.node().map(|node| node.slices().clone()) {
+            Some(slices) => drop(self.bulk.spawn(async move { done(slices.put(id, Summed::new(data), file).await) })),
+            None => done(Err(SliceFault::Unreachable)),
+        }
+        None
     }
 
     fn get(&self, parts: Vec<SlicePart>, done: OnParts) {

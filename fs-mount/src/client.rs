@@ -28,6 +28,7 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, Once, OnceLock, Weak};
 use std::time::{Duration, Instant};
+use tokio::task::AbortHandle;
 use tracing::Span;
 
 const TICK: Duration = Duration::from_millis(100);
@@ -53,6 +54,8 @@ struct Waiting {
     wait: Option<Wait>,
     /// Whether a signal to the caller ends the call, because the call may wait for other programs.
     interruptible: bool,
+    /// The transfers of the call's slices. They end if the call fails, because later writes would wait for them.
+    transfers: Vec<AbortHandle>,
 }
 
 pub struct Client {
@@ -231,7 +234,8 @@ impl Client {
         let id = CallId(self.next_call.fetch_add(1, Ordering::Relaxed));
         let span = tracing::debug_span!("call", id = id.0, what = call.name(), uid = who.uid);
         let (what, interruptible) = (call.name(), call.waits_for_others());
-        let waiting = Waiting { who, done, what, span, began: Instant::now(), wait: None, interruptible };
+        let (began, transfers) = (Instant::now(), Vec::new());
+        let waiting = Waiting { who, done, what, span, began, wait: None, interruptible, transfers };
         {
             let mut calls = self.calls();
             if self.gave_up.load(Ordering::SeqCst) {
@@ -345,11 +349,21 @@ impl Client {
         changed.notify_all();
     }
 
+    fn note_transfer(&self, call: CallId, transfer: Option<AbortHandle>) {
+        if let Some(waiting) = self.calls().get_mut(&call) {
+            waiting.transfers.retain(|earlier| !earlier.is_finished());
+            waiting.transfers.extend(transfer);
+        }
+    }
+
     fn carry_out(self: &Arc<Self>, output: Output, inputs: &mut VecDeque<Input>) {
         match output {
             Output::Respond { call, outcome, valid } => {
                 let waiting = self.calls().remove(&call);
-                if let Some(Waiting { done, what, span, began, .. }) = waiting {
+                if let Some(Waiting { done, what, span, began, transfers, .. }) = waiting {
+                    if outcome.is_err() {
+                        transfers.iter().for_each(AbortHandle::abort);
+                    }
                     let took = began.elapsed();
                     self.counting.call(what, took, outcome.is_err());
                     let micros = took.as_micros() as u64;
@@ -380,7 +394,7 @@ impl Client {
                 match self.link.get() {
                     // The right to write was taken away during this call. Another attempt would never succeed.
                     Some(_) if self.rights().read_only => done(Err(SliceFault::Full)),
-                    Some(link) => link.put(id, data, file, done),
+                    Some(link) => self.note_transfer(call, link.put(id, data, file, done)),
                     None => done(Err(SliceFault::Unreachable)),
                 }
             }

@@ -3,6 +3,7 @@ use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::session::{Reply, ToNode};
 use baton_core::types::{Cred, Ino, NodeId, SliceId};
 use bytes::Bytes;
+use tokio::task::AbortHandle;
 
 pub type OnPlaced = Box<dyn FnOnce(Result<Vec<NodeId>, SliceFault>) + Send>;
 pub type OnParts = Box<dyn FnOnce(Result<Vec<Bytes>, SliceFault>) + Send>;
@@ -19,8 +20,9 @@ pub trait Link: Send + Sync {
         None
     }
 
-    /// Stores a slice for this file. `done` is called from any thread, perhaps before this returns.
-    fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced);
+    /// Stores a slice for this file. `done` is called from any thread, perhaps before this returns. A link that
+    /// may be slow returns the transfer, and does not call `done` if that is aborted.
+    fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) -> Option<AbortHandle>;
 
     /// Reads all of these parts of slices.
     fn get(&self, parts: Vec<SlicePart>, done: OnParts);

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stream::{Connector, Line};
 use tokio::runtime::{Builder, Runtime};
+use tokio::task::AbortHandle;
 
 #[derive(Clone, Debug)]
 pub struct GrpcOptions {
@@ -78,8 +79,8 @@ impl Link for GrpcLink {
         self.line.tell(message);
     }
 
-    fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) {
-        self.slices.put(id, data, file, done);
+    fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) -> Option<AbortHandle> {
+        Some(self.slices.put(id, data, file, done))
     }
 
     fn get(&self, parts: Vec<SlicePart>, done: OnParts) {

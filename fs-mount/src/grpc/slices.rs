@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
 use tonic::transport::Channel;
 
 /// The most slices that are sent to a node at once. More would only take the disks' time from other mounts' slices.
@@ -61,13 +62,14 @@ impl Slices {
         Slices { bulk, puts, prefetches, cache, prefetched, runtime }
     }
 
-    pub(super) fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) {
+    pub(super) fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) -> AbortHandle {
         let (bulk, puts) = (self.bulk.clone(), self.puts.clone());
-        self.runtime.spawn(async move {
+        let transfer = self.runtime.spawn(async move {
             let _room = puts.acquire_owned().await;
             let Some(client) = bulk.client() else { return done(Err(SliceFault::Unreachable)) };
             done(client.put(PutSlice { id, data: Summed::new(data), replica_only: false, file }).await);
         });
+        transfer.abort_handle()
     }
 
     pub(super) fn get(&self, parts: Vec<SlicePart>, done: OnParts) {

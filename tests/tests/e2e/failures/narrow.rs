@@ -1,10 +1,11 @@
 //! Slow links: a transfer that takes long goes through, and is not begun again and again.
 
 use crate::semantics::ahead::held_file;
-use baton_tests::harness::{Cluster, Mount, Narrow, Process, baton, folder, random, sh};
+use baton_tests::harness::{Cluster, Mount, Narrow, Process, baton, eventually_ok, folder, random, sh};
 use rustix::fs::OFlags;
 use rustix::process::Signal;
-use std::io::Write;
+use std::fs::File;
+use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
 
 /// 1.3 Mbit/s: a MiB takes 6.5 s from the mount to its node, and as long from there to the other nodes. Each of these
@@ -76,6 +77,21 @@ fn a_walk_over_a_slow_link_fetches_its_directories_about_once() {
     });
     assert!(fast < 12_000 * 70, "{fast} bytes: the entries are not packed");
     assert!(slow < 2 * fast, "{slow} bytes over the slow link, and {fast} over the fast one");
+}
+
+/// The link would need 200 s for the first writes.
+#[test]
+fn a_write_does_not_wait_for_the_slices_of_writes_that_have_timed_out() {
+    let cluster = Cluster::start();
+    let way = Narrow::to(cluster.address(cluster.leader()), BYTES_A_SECOND);
+    let writer = Mount::start_with(&way.address(), &["-o", "stay,soft,timeout=4,durable=op"]);
+    let files = Vec::from_iter((0..32).map(|number| File::create(writer.path(&number.to_string())).unwrap()));
+    std::thread::scope(|scope| {
+        for mut file in &files {
+            scope.spawn(move || assert_eq!(file.write_all(&[0; 1 << 20]).unwrap_err().kind(), ErrorKind::TimedOut));
+        }
+    });
+    eventually_ok(Duration::from_secs(60), || std::fs::write(writer.path("later"), [0; 70_000]));
 }
 
 /// A command gives up after 30 s without an answer.
