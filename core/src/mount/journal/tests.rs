@@ -121,5 +121,6 @@ fn copied_bytes_fill_the_journal_and_say_nothing_about_the_link() {
     assert!(journal.is_full());
     send(&mut journal, 0);
     journal.replied(1, 0);
-    assert!(!journal.is_full() && journal.pace.is_full(0, ROOM_FIRST));
+    assert!(!journal.is_full());
+    assert_eq!([ROOM_FIRST - 1, ROOM_FIRST].map(|bytes| journal.pace.is_full(0, bytes)), [false, true]);
 }
