@@ -4,12 +4,13 @@ use super::claims::are_being_listed;
 use super::questions::{Asker, Draft, Drafted, Question, Wants};
 use super::quota::Charged;
 use super::{Gate, Here, Outbox};
+use crate::meta::ops::BreakLocks;
 use crate::meta::{Answer, Query};
 use crate::node::io::{Conn, Output};
-use crate::node::state::Denied;
+use crate::node::state::{Denied, Refusal};
 use crate::protocol::{Item, ToPeer};
 use crate::session::{Command, Reply, ToMount};
-use crate::types::{AccessChange, Cred, Errno, Ino, NodeId, Principal, SessionId};
+use crate::types::{AccessChange, Cred, Errno, NodeId, Principal, SessionId};
 use crate::view::Asking;
 
 /// A question waits for tokens for at most this long.
@@ -253,37 +254,40 @@ impl Gate {
 
     /// Notes a new command on the leader. Returns an error if the command asks for an object that others have claimed.
     pub(in crate::node) fn check_claims(&mut self, command: &Command, here: &Here) -> Option<Errno> {
-        self.claims.taken(command, here);
+        self.claims.taken(command);
         let (inos, questions) = (command.op.delegates()?, self.holders.blocked().chain(&self.questions.waiting));
         let is_claimed =
             self.claims.have(inos, command.session) || are_being_listed(inos, command.session, questions, here);
         is_claimed.then_some(Errno::EAGAIN)
     }
 
-    /// Notes an applied command, and reclaims the object that it could not use.
+    /// Notes an applied command, and reclaims its objects if it could not use them.
     pub(in crate::node) fn holder_acted(
         &mut self,
         (session, number): (SessionId, u64),
-        reply: &Reply,
+        (reply, refusal): (&Reply, Option<Box<Refusal>>),
         here: &Here,
         out: &mut Outbox,
     ) {
         self.holders.hears_from(session);
-        match *reply {
+        match refusal {
             _ if !here.leads() => {}
-            Reply::Done(Answer::Delegated(ino)) if here.state.holder(ino) != Some(session) => {
-                self.claims.refused(session, ino, here.mono());
-                self.holders.reclaim(&[ino], here, out);
-            }
-            _ => self.claims.applied(session, number, reply),
+            Some(refusal) => self.make_way(session, *refusal, here, out),
+            None => self.claims.applied(session, number, reply),
         }
     }
 
-    /// Asks the holder of an object to return it, if there is one.
-    pub(in crate::node) fn reclaim(&mut self, ino: Ino, here: &Here, out: &mut Outbox) {
-        if here.leads() {
-            self.holders.reclaim(&[ino], here, out);
+    /// Notes an order to break locks, which is refused and repeated if its object is delegated.
+    pub(in crate::node) fn will_break(&mut self, order: &BreakLocks, here: &Here, out: &mut Outbox) {
+        if here.leads() && here.state.holder(order.ino).is_some() {
+            self.make_way(SessionId::CLUSTER, Refusal { op: order.clone().into(), needs: vec![order.ino] }, here, out);
         }
+    }
+
+    /// Has the objects of a refused command returned, and keeps them free for its repetition.
+    fn make_way(&mut self, session: SessionId, refusal: Refusal, here: &Here, out: &mut Outbox) {
+        self.holders.reclaim(&refusal.needs, here, out);
+        self.claims.refused(session, refusal, here.mono());
     }
 
     /// Whether a change of the access list may be proposed now, without the loss of changes that a guest has made ahead.

@@ -139,8 +139,8 @@ impl Parts {
     ) {
         let touched = self.gate.settled(session, number, here);
         match outcome {
-            Outcome::Applied { reply, is_asked_about } => {
-                self.gate.holder_acted((session, number), &reply, here, out);
+            Outcome::Applied { reply, is_asked_about, refusal } => {
+                self.gate.holder_acted((session, number), (&reply, refusal), here, out);
                 if let Some(conn) = self.mounts.connected().get(&session).filter(|_| is_asked_about) {
                     self.gate.will_reply(*conn, number, touched);
                 }

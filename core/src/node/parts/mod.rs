@@ -114,7 +114,7 @@ impl Parts {
             }
             input @ (Input::Looked { .. } | Input::BreakLocks(_) | Input::ChangeMembers { .. } | Input::GiveUp(_)) => {
                 if let Input::BreakLocks(order) = &input {
-                    self.gate.reclaim(order.ino, here, out);
+                    self.gate.will_break(order, here, out);
                 }
                 if let Some(leader) = &mut self.leader {
                     leader.ordered(input, now);

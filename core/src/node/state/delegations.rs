@@ -1,6 +1,6 @@
 //! Holds commands to the [delegations](crate::meta::delegation) in the state.
 
-use super::{Effect, State};
+use super::{Effect, Refusal, State};
 use crate::limits::SESSION_WINDOW_BYTES;
 use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
@@ -124,6 +124,23 @@ impl State {
             }
         }
         Ok(None)
+    }
+
+    /// Returns the objects that a command needs, if its reply names one that the session does not hold. A guest's command
+    /// that is not allowed needs only that one: it must not recall the objects behind its names.
+    pub(super) fn refusal(
+        &self,
+        (session, is_allowed): (SessionId, bool),
+        op: Op,
+        reply: &Reply,
+    ) -> Option<Box<Refusal>> {
+        let is_not_own = |ino: &Ino| self.holder(*ino) != Some(session);
+        let Reply::Done(Answer::Delegated(ino)) = reply else { return None };
+        is_not_own(ino).then(|| {
+            let used = if is_allowed { op.plain().uses(&*self.read()).unwrap_or_default() } else { Vec::new() };
+            let others = used.into_iter().filter(|used| used != ino && is_not_own(used));
+            Box::new(Refusal { needs: others.chain([*ino]).collect(), op })
+        })
     }
 
     /// Revokes these delegations, unless the holder's command after `last` was applied.

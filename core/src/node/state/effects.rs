@@ -1,5 +1,6 @@
 //! The consequences of applied entries for the other parts of a node.
 
+use crate::meta::Op;
 use crate::meta::ops::Merge;
 use crate::node::io::Output;
 use crate::session::Reply;
@@ -66,7 +67,7 @@ pub(in crate::node) enum Effect {
 pub(in crate::node) enum Outcome {
     /// The command was applied, or refused. `is_asked_about`: the kernel that sent the command will ask about the
     /// objects that the command touched.
-    Applied { reply: Reply, is_asked_about: bool },
+    Applied { reply: Reply, is_asked_about: bool, refusal: Option<Box<Refusal>> },
     /// The command had been applied before.
     Known(Reply),
     /// The command had been applied before, and its mount has the reply.
@@ -84,4 +85,12 @@ pub(in crate::node) enum Waste {
     Orphan,
     /// The extents below its covers.
     Covered,
+}
+
+/// A command that has found an object delegated to another session. Its mount repeats it after the return.
+#[derive(Debug)]
+pub(in crate::node) struct Refusal {
+    pub(in crate::node) op: Op,
+    /// The objects that must be free then. Those of the command's own session are not among them.
+    pub(in crate::node) needs: Vec<Ino>,
 }

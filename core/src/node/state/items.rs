@@ -195,7 +195,8 @@ impl State {
         entry.touched.insert(id);
         // After commands that change only bytes, the kernel asks nothing. A refusal must bring no copies.
         let is_asked_about = is_allowed && (!op.names().is_empty() || matches!(op, Op::SetAttr(_)));
-        Outcome::Applied { reply, is_asked_about }
+        let refusal = self.refusal((id, is_allowed), op, &reply);
+        Outcome::Applied { reply, is_asked_about, refusal }
     }
 
     /// Applies the first list of nodes. A second one comes from a leader that did not know of the first, and has no

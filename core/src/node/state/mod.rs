@@ -21,7 +21,7 @@ mod store;
 mod version;
 mod watching;
 
-pub(super) use effects::{Effect, Outcome, Waste};
+pub(super) use effects::{Effect, Outcome, Refusal, Waste};
 pub(super) use guests::Denied;
 pub(super) use store::STORE_AT;
 pub use version::{in_force, spoken_in_force};

@@ -1,7 +1,7 @@
 //! Conversations about delegations in which a follower has tokens.
 
 use super::*;
-use crate::meta::ops::{Delegate, GetTerms, GiveWay, Mknod, ReadDir, Return, SetAttr, Unlink};
+use crate::meta::ops::{BreakLocks, Delegate, GetTerms, GiveWay, Mknod, ReadDir, Return, SetAttr, Unlink};
 use crate::meta::testing::{SET_NOTHING, name};
 use crate::meta::{Answer, Op};
 use crate::types::{Cookie, Kind, Object};
@@ -150,33 +150,57 @@ fn a_refused_command_has_its_turn_before_its_objects_are_delegated_again() {
             [DIR, FILES[0]].map(|ino| cluster.machine(leader).here.state.holder(ino).is_some())
         };
         let take = |ino| Op::from(Delegate { inos: vec![ino] });
-        let unlink = |cluster: &mut Cluster, number| {
-            let op = Unlink { dir: DIR, name: name("a") }.into();
+        let unlink = |cluster: &mut Cluster, file, number| {
+            let op = Unlink { dir: DIR, name: name(file) }.into();
             cluster.says_at(node, A, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(far, number) }]));
             cluster.pass_with(node, A, 200_000);
         };
         cluster.says_at(node, A, ToNode::Empty);
         assert_eq!(holds_after(&mut cluster, Delegate { inos: vec![DIR, FILES[0]] }.into()), [true; 2]);
-        unlink(&mut cluster, 5);
-        holds_after(&mut cluster, Return { dirs: vec![DIR], others: Vec::new() }.into());
-        unlink(&mut cluster, 6);
-        holds_after(&mut cluster, Return { dirs: Vec::new(), others: vec![FILES[0]] }.into());
-        // Neither another change nor a request for an object ends the claim.
+        cluster.says_at(leader, B, ToNode::Ask { id: 1, cred: Cred::ROOT, query: GetTerms {}.into(), keep: false });
+        unlink(&mut cluster, "a", 5);
+        let reclaimed = |message| if let ToMount::Reclaim(inos) = message { inos } else { Vec::new() };
+        assert_eq!(BTreeSet::from_iter(cluster.told(B).into_iter().flat_map(reclaimed)), [DIR, FILES[0]].into());
+        holds_after(&mut cluster, Return { dirs: vec![DIR], others: vec![FILES[0]] }.into());
+        // Neither another change in the directory nor a request for an object ends the claim.
+        unlink(&mut cluster, "b", 6);
         let own_request = Command { op: take(FILES[0]), ..Cluster::mkdir(far, 7) };
         let own_return =
             Command { op: Return { dirs: Vec::new(), others: vec![FILES[0]] }.into(), ..Cluster::mkdir(far, 8) };
-        cluster.says_at(node, A, ToNode::Commands(vec![own_request, own_return, Cluster::mkdir(far, 9)]));
+        cluster.says_at(node, A, ToNode::Commands(vec![own_request, own_return]));
         cluster.pass_with(node, A, 200_000);
         assert_eq!([DIR, FILES[0]].map(|ino| holds_after(&mut cluster, take(ino))), [[false; 2]; 2]);
 
         if is_repeated {
-            unlink(&mut cluster, 10);
+            unlink(&mut cluster, "a", 9);
         } else {
             cluster.pass_with(node, A, 3_000_000);
         }
         cluster.says_at(node, A, ToNode::Empty);
         assert_eq!(holds_after(&mut cluster, take(DIR)), [true, false]);
     }
+}
+
+#[test]
+fn a_file_is_not_delegated_again_while_an_order_to_break_its_locks_may_be_repeated() {
+    let (mut cluster, node, _) = with_files();
+    let leader = cluster.leader();
+    let holder = cluster.attach_at(leader, B);
+    let is_held_after = |cluster: &mut Cluster, op: Op, number| {
+        cluster.says_at(leader, B, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(holder, number) }]));
+        cluster.pass_with(node, A, 200_000);
+        cluster.machine(leader).here.state.holder(FILES[0]).is_some()
+    };
+    let take = || Delegate { inos: vec![FILES[0]] }.into();
+    cluster.says_at(node, A, ToNode::Empty);
+    assert!(is_held_after(&mut cluster, take(), 1));
+    let order = BreakLocks { ino: FILES[0], session: None, request: 1 };
+    cluster.peers.get_mut(&leader).unwrap().inbox.push(Input::BreakLocks(order));
+    cluster.settle();
+    is_held_after(&mut cluster, Return { dirs: Vec::new(), others: vec![FILES[0]] }.into(), 2);
+    assert!(!is_held_after(&mut cluster, take(), 3));
+    cluster.pass_with(node, A, 3_000_000);
+    assert!(is_held_after(&mut cluster, take(), 4));
 }
 
 #[test]

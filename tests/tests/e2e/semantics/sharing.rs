@@ -102,22 +102,38 @@ fn a_far_mount_gets_its_turn_at_a_file_that_a_near_one_writes_without_a_pause() 
     assert_eq!(fs::read_to_string(near.path("log")).unwrap().matches('\n').count(), LINES);
 }
 
-#[test]
-fn a_far_mount_removes_a_name_that_a_near_one_keeps_replacing() {
+/// Has a far mount change `d/file`, while a near one keeps renaming `new` to that name.
+fn change_a_replaced_name(new: &str, pause: Duration, change: impl Fn(&Path) -> std::io::Result<()> + Sync) {
     go_first();
     let cluster = Cluster::start();
     let way = Delay::to(cluster.address(cluster.follower()), Duration::from_millis(100)).address();
     let (near, far) = (mount(cluster.address(cluster.leader()), "fsync"), mount(&way, "op,stay,soft,timeout=20"));
-    let publish = || fs::write(near.path("new"), "").and_then(|()| fs::rename(near.path("new"), near.path("d/file")));
+    let publish = || {
+        fs::write(near.path(new), "").and_then(|()| fs::rename(near.path(new), near.path("d/file"))).unwrap();
+        std::thread::sleep(pause);
+    };
+    // The near mount reserves the numbers of its files before the directory gets one.
+    held_file(&cluster, &near, "first", OFlags::empty());
     fs::create_dir(far.path("d")).unwrap();
-    (0..100).try_for_each(|_| publish()).unwrap();
+    (0..100).for_each(|_| publish());
     std::thread::scope(|scope| {
-        let removing = scope.spawn(|| fs::remove_file(far.path("d/file")));
-        while !removing.is_finished() {
-            publish().unwrap();
+        let changing = scope.spawn(|| change(&far.path("d/file")));
+        while !changing.is_finished() {
+            publish();
         }
-        removing.join().unwrap().unwrap();
+        changing.join().unwrap().unwrap();
     });
+}
+
+#[test]
+fn a_far_mount_removes_a_name_that_a_near_one_keeps_replacing() {
+    change_a_replaced_name("new", Duration::ZERO, |file| fs::remove_file(file));
+}
+
+/// A refusal names only the object with the lowest number. At this pace, that is always the file.
+#[test]
+fn a_far_mount_renames_a_file_that_the_holder_of_its_directory_keeps_replacing() {
+    change_a_replaced_name("d/new", Duration::from_millis(10), |file| fs::rename(file, file.with_file_name("taken")));
 }
 
 #[test]
