@@ -56,6 +56,8 @@ struct Habit {
     changing_until: u64,
     asked_until: u64,
     quiet_until: u64,
+    /// The end that the pause would have without a streak.
+    watched_until: u64,
     recalls: u32,
     /// This mount's changes of names or bytes since the last recall, or since another mount's change.
     streak: usize,
@@ -77,6 +79,11 @@ impl Habits {
 
     pub(super) fn is_quiet(&self, ino: Ino, now: u64) -> bool {
         self.of.get(&ino).is_some_and(|habit| now < habit.quiet_until)
+    }
+
+    /// Whether others may still be repeating a command that has led to a recall. No streak ends this time.
+    pub(super) fn is_watched(&self, ino: Ino, now: u64) -> bool {
+        self.of.get(&ino).is_some_and(|habit| now < habit.watched_until)
     }
 
     pub(super) fn is_shared(&self, ino: Ino) -> bool {
@@ -201,6 +208,7 @@ impl Habits {
                 habit.recalls = 0;
             }
             habit.quiet_until = now + (QUIET_US << habit.recalls);
+            habit.watched_until = habit.quiet_until;
             habit.recalls = DOUBLINGS.min(habit.recalls + 1);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::Delegations;
 use crate::limits::DELEGATED_AT_ONCE;
-use crate::meta::ops::Return;
+use crate::meta::ops::{RenameHow, Return};
 use crate::meta::{Inode, Op, Terms};
 use crate::mount::handles::Handles;
 use crate::mount::io::Durable;
@@ -53,17 +53,22 @@ impl Delegations {
         self.habits.leave_alone(ino, now);
     }
 
-    /// Has an object returned that is about to get a name in a directory in which others have just looked. Otherwise a
-    /// far mount could find a new delegated object under that name with each attempt. Returns whether one begins to leave.
+    /// Whether others have just looked into a shared directory. No delegated object gets a name there, because a far
+    /// mount could find another one under that name with each attempt.
+    pub(super) fn is_watched(&self, dir: Ino, now: u64) -> bool {
+        self.habits.is_watched(dir, now) && !self.records.holds(dir)
+    }
+
+    /// Has the objects returned that are about to get a name in a watched directory. Returns whether one begins to leave.
     pub(crate) fn give_up_published(&mut self, op: &Op, used: &[Ino], now: u64) -> bool {
-        let (from, to) = match op {
-            Op::Rename(rename) => (rename.dir, rename.new_dir),
-            Op::Link(link) => (link.dir, link.dir),
+        let (dirs, is_exchange) = match op {
+            Op::Rename(rename) => ([rename.dir, rename.new_dir], rename.how == RenameHow::Exchange),
+            Op::Link(link) => ([link.dir; 2], false),
             _ => return false,
         };
         let before = self.leaving.len();
-        if self.habits.is_quiet(to, now) && !self.records.holds(to) {
-            self.leaving.extend(used.iter().filter(|ino| **ino != from && self.records.holds(**ino)));
+        if self.is_watched(dirs[1], now) || is_exchange && self.is_watched(dirs[0], now) {
+            self.leaving.extend(used.iter().filter(|ino| !dirs.contains(ino) && self.records.holds(**ino)));
         }
         self.leaving.len() > before
     }
@@ -179,6 +184,7 @@ impl Delegations {
 mod tests {
     use super::*;
     use crate::limits::DELEGATED_NAMES_MIN;
+    use crate::meta::ops::Rename;
     use crate::meta::testing::{World, name};
     use crate::meta::{Entry, Key, Store, Value};
     use crate::mount::delegations::Report;
@@ -199,6 +205,25 @@ mod tests {
         };
         assert_eq!(leaving_with(0..DELEGATED_NAMES_MIN, SWEEP_US), []);
         assert_eq!(leaving_with(DELEGATED_NAMES_MIN..DELEGATED_NAMES_MIN + 1, 2 * SWEEP_US), [dirs[1]]);
+    }
+
+    #[test]
+    fn a_file_is_returned_before_it_gets_a_name_in_a_watched_directory_however_busy_its_holder_is() {
+        let mut world = World::new();
+        let (own, file, watched) = (world.dir_of(&Cred::ROOT, Ino::ROOT, "own", 0o755), world.file("file"), Ino::ROOT);
+        let leaving_for = |[dir, new_dir]: [Ino; 2], how, now| {
+            let op = Rename { dir, name: name("a"), new_dir, new_name: name("b"), how }.into();
+            let mut holder = Delegations::default();
+            holder.records.keep([own, file].map(|ino| (Key::Inode(ino), Some(Value::Inode(world.inode(ino))))), 0);
+            holder.habits.leave_alone(watched, 0);
+            (0..10_000).for_each(|_| holder.habits.count(&op, 0));
+            holder.give_up_published(&op, &[watched, own, file], now);
+            holder.ready_to_leave(now)
+        };
+        assert_eq!(leaving_for([own, watched], RenameHow::Replace, 0), [file]);
+        assert_eq!(leaving_for([watched, own], RenameHow::Exchange, 0), [file]);
+        assert_eq!(leaving_for([watched, own], RenameHow::Replace, 0), []);
+        assert_eq!(leaving_for([own, watched], RenameHow::Replace, 1_000_000), []);
     }
 
     #[test]

@@ -228,7 +228,7 @@ impl Delegations {
         used.iter().for_each(|ino| self.habits.raises_version(*ino, &op));
         let (held, others): (Vec<Ino>, _) = used.into_iter().partition(|ino| self.records.holds(*ino));
         let found = if op.names().is_empty() { Vec::new() } else { others };
-        let is_watched = op.names().iter().any(|(dir, _)| self.habits.is_quiet(*dir, now));
+        let is_watched = op.names().iter().any(|(dir, _)| self.is_watched(*dir, now));
         let made = self.number_for(&op, now).filter(|_| !is_watched);
         if held.is_empty() && made.is_none() {
             return op;
