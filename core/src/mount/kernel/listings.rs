@@ -52,17 +52,16 @@ impl Listings {
 
     /// Returns until when the kernel may keep these entries. It may not unless the mount has copies of all the files.
     pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], mount: &mut Context<'_>) -> Valid {
-        let times = (time_to_keep(dir, mount), LATE_US);
-        let (copies, now) = (&mut *mount.copies, mount.now);
         let name = |entry: &DirEntry| Object::Entry(dir, entry.name.clone());
         let is_file = |entry: &&DirEntry| entry.kind != Kind::Directory;
-        let is_held = |entry: &DirEntry| copies.cache.holds_all_of(&name(entry), entry.ino);
+        let is_held = |entry: &DirEntry| mount.copies.cache.holds_all_of(&name(entry), entry.ino);
         if self.contested.contains_key(&dir) || !entries.iter().filter(is_file).all(is_held) {
             return Valid::default();
         }
         let subdirectories =
             !self.leaves_out_subdirectories && entries.iter().filter(|entry| !is_file(entry)).all(is_held);
-        let keep = |entry: &DirEntry| let_kernel_keep_entry(copies, &name(entry), entry.ino, times, now);
+        let times = (time_to_keep(dir, mount), LATE_US);
+        let keep = |entry: &DirEntry| let_kernel_keep_entry(mount.copies, &name(entry), entry.ino, times, mount.now);
         let kept = entries.iter().filter(|entry| subdirectories || is_file(entry)).map(keep);
         let until = kept.map(|valid| valid.entry.min(valid.attr)).min().unwrap_or(0);
         Valid { entry: until, attr: until, subdirectories: subdirectories && until > 0, ..Valid::default() }
