@@ -14,50 +14,44 @@ const TORN: [&str; 8] = [
     "node died while it stored a slice",
 ];
 
+/// Runs plans that must pass. Returns the sum of their statistics.
+fn passes(plans: impl IntoIterator<Item = Plan>) -> Stats {
+    let mut total = Stats::default();
+    for verdict in plans.into_iter().map(run) {
+        assert!(verdict.failure.is_none(), "seed {}: {:?}", verdict.seed, verdict.failure);
+        assert!(verdict.stats.operations > 0, "seed {} did nothing", verdict.seed);
+        total.add(&verdict.stats);
+    }
+    total
+}
+
+fn assert_has(total: &Stats, kinds: &[&str]) {
+    for kind in kinds {
+        assert!(total.faults.get(kind) > Some(&0), "no {kind} in the sample: {:?}", total.faults);
+    }
+}
+
 #[test]
 fn seeds_pass() {
-    let mut total = Stats::default();
     // In seed 318, a node fetches the state of an idle cluster.
-    for seed in (1..=60).chain([318]) {
-        let verdict = run(Plan::new(seed, Size::Small));
-        total.add(&verdict.stats);
-        if let Some(failure) = verdict.failure {
-            panic!("seed {seed}: {}\nreplay: cargo sim --seed {seed} --trace", failure.what);
-        }
-        assert!(verdict.stats.operations > 0, "seed {seed} did nothing");
-    }
-    for kind in TORN {
-        assert!(total.faults.contains_key(kind), "no {kind} in the sample: {:?}", total.faults);
-    }
+    assert_has(&passes((1..=60).chain([318]).map(|seed| Plan::new(seed, Size::Small))), &TORN);
 }
 
 /// Each slice has replicas on three of five nodes. Rules that are set and removed all the time decide which ones, and
 /// so do the services that nodes offer after a restart.
 #[test]
 fn rules_and_services_decide_where_slices_are_stored_and_cost_no_replicas() {
-    let mut total = Stats::default();
-    for seed in 1..=12 {
-        let verdict = run(Plan { nodes: 5, ..Plan::new(seed, Size::Small) });
-        total.add(&verdict.stats);
-        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
-    }
+    let total = passes((1..=12).map(|seed| Plan { nodes: 5, ..Plan::new(seed, Size::Small) }));
     let kinds =
         ["rule set", "rule removed", "slice taken over", "node keeps files no longer", "node keeps files again"];
-    for kind in kinds {
-        assert!(total.faults.contains_key(kind), "no {kind} in the sample: {:?}", total.faults);
-    }
+    assert_has(&total, &kinds);
 }
 
 #[test]
 fn no_change_by_a_removed_guest_lands_after_its_removal() {
     let plan = |seed| Plan { guests: true, ..Plan::new(seed, Size::Small) };
-    let mut total = Stats::default();
     // In seed 106, the first mount is removed just before the last reading.
-    for seed in (1..=12).chain([106]) {
-        let verdict = run(plan(seed));
-        total.add(&verdict.stats);
-        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
-    }
+    let total = passes((1..=12).chain([106]).map(plan));
     assert!(total.faults["guest removed"] >= 12 && total.faults["guest refused"] > 0, "{:?}", total.faults);
     let seen = (1..=12).find_map(|seed| run(Plan { planted: Some(Planted::GuestUnnamed), ..plan(seed) }).failure);
     assert!(seen.as_ref().is_some_and(|seen| seen.what.contains("removed has made a change")), "{seen:?}");
@@ -65,7 +59,6 @@ fn no_change_by_a_removed_guest_lands_after_its_removal() {
 
 #[test]
 fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
-    let mut total = Stats::default();
     // In seed 5,988, the release of a lock is lost.
     // In 8,590, a recall comes late. In 20,825, a damaged slice lies among so many that the scrub takes minutes.
     // In 48,709, a kernel drops the answer about a file's size. In 49,679, a mount is fenced during the last reading.
@@ -73,14 +66,9 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
     // In 15,840, a fence overtakes the answer to an open. In 21,122, a fenced mount uses a file that is being freed.
     // In 24,664, a notice overtakes the reply to a truncation. In 23,713, a `chown` overtakes that to an open.
     // In 7,078, a late change finds another mount's file in a revoked directory. In 42,489, a `chown` overtakes a lookup.
-    for seed in (1..=20)
-        .chain([5_988, 7_078, 8_590, 15_068, 15_840, 20_825, 21_122, 23_713, 24_664, 29_325, 42_489, 48_709, 49_679])
-    {
-        let verdict = run(Plan { guests: (17..=20).contains(&seed), ..Plan::new(seed, Size::Small).working_ahead() });
-        total.add(&verdict.stats);
-        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
-    }
-    for kind in [
+    let found = [5_988, 7_078, 8_590, 15_068, 15_840, 20_825, 21_122, 23_713, 24_664, 29_325, 42_489, 48_709, 49_679];
+    let plan = |seed| Plan { guests: (17..=20).contains(&seed), ..Plan::new(seed, Size::Small).working_ahead() };
+    let kinds = [
         "change made ahead",
         "delegations recalled",
         "copies handed over",
@@ -88,9 +76,8 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
         "change lost with a session",
         "large directory asked for",
         "files lent without their directory",
-    ] {
-        assert!(total.faults.contains_key(kind), "no {kind} in the sample: {:?}", total.faults);
-    }
+    ];
+    assert_has(&passes((1..=20).chain(found).map(plan)), &kinds);
 }
 
 /// The seeds that have these events change with the core, so the test looks for them.
@@ -98,9 +85,8 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
 fn seeds_with_rare_events_pass() {
     let mut missing = vec!["change after its revocation", "command gave way at a follower"];
     for seed in 21..=400 {
-        let verdict = run(Plan::new(seed, Size::Small).working_ahead());
-        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
-        missing.retain(|kind| !verdict.stats.faults.contains_key(kind));
+        let stats = passes([Plan::new(seed, Size::Small).working_ahead()]);
+        missing.retain(|kind| !stats.faults.contains_key(kind));
         if missing.is_empty() {
             return;
         }
@@ -111,13 +97,7 @@ fn seeds_with_rare_events_pass() {
 #[test]
 fn a_copy_has_the_bytes_that_its_source_had_during_the_call() {
     let plan = |seed| Plan::new(seed, Size::Small).working_ahead().copying();
-    let mut total = Stats::default();
-    for seed in 1..=12 {
-        let verdict = run(plan(seed));
-        total.add(&verdict.stats);
-        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
-    }
-    assert!(total.faults["file copied ahead"] > 0, "{:?}", total.faults);
+    assert_has(&passes((1..=12).map(plan)), &["file copied ahead"]);
     assert!(
         (1..=100).any(|seed| run(Plan { planted: Some(Planted::WriteOvertakesCopy), ..plan(seed) }).failure.is_some())
     );
@@ -125,25 +105,16 @@ fn a_copy_has_the_bytes_that_its_source_had_during_the_call() {
 
 #[test]
 fn calls_that_time_out_leave_no_old_copies_and_no_locks() {
-    let mut total = Stats::default();
-    for seed in 1..=12 {
-        let plan = Plan { soft: true, ..Plan::new(seed, Size::Small) };
-        let verdict = run(if seed % 2 == 0 { plan.working_ahead() } else { plan });
-        total.add(&verdict.stats);
-        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
-    }
-    assert!(total.faults["call timed out"] > 0, "{:?}", total.faults);
+    let plans = (1..=12).map(|seed| Plan { soft: true, ..Plan::new(seed, Size::Small) });
+    let plans = plans.map(|plan| if plan.seed % 2 == 0 { plan.working_ahead() } else { plan });
+    assert_has(&passes(plans), &["call timed out"]);
 }
 
 #[test]
 fn each_call_gets_its_turn_beside_near_and_far_rivals() {
-    let mut total = Stats::default();
-    for seed in 1..=12 {
-        let verdict = run(Plan::new(seed, Size::Small).working_ahead().with_rivals());
-        total.add(&verdict.stats);
-        assert!(verdict.failure.is_none(), "seed {seed}: {:?}", verdict.failure);
-    }
-    assert!(total.faults["delegations recalled"] > 0, "{:?}", total.faults);
+    // In seed 580, a far mount renames a file in a directory whose holder keeps replacing that file.
+    let plans = (1..=12).chain([580]).map(|seed| Plan::new(seed, Size::Small).working_ahead().with_rivals());
+    assert_has(&passes(plans), &["delegations recalled"]);
 }
 
 #[test]
@@ -156,8 +127,7 @@ fn each_mistake_in_working_ahead_is_seen() {
 
 #[test]
 fn a_large_seed_passes() {
-    let verdict = run(Plan::new(3, Size::Large));
-    assert!(verdict.failure.is_none(), "{:?}", verdict.failure);
+    passes([Plan::new(3, Size::Large)]);
 }
 
 #[test]
@@ -262,12 +232,7 @@ fn a_kernel_that_keeps_too_much_of_a_listing_is_seen() {
 #[test]
 fn a_kernel_keeps_listed_directories_only_until_they_change() {
     let plan = |seed| Plan { walks: true, ..Plan::new(seed, Size::Small) };
-    for seed in 1..=6 {
-        for plan in [plan(seed), plan(seed).working_ahead()] {
-            let failure = run(plan).failure;
-            assert!(failure.is_none(), "seed {seed}: {failure:?}");
-        }
-    }
+    passes((1..=6).flat_map(|seed| [plan(seed), plan(seed).working_ahead()]));
     let planted = Some(Planted::ListedDirectoriesKept);
     assert!((1..=50).any(|seed| run(Plan { planted, ..plan(seed) }).failure.is_some()));
 }
