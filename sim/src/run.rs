@@ -10,8 +10,6 @@ use baton_core::limits::DELEGATION_LEASE_US;
 
 /// The time in which everything must finish after all faults are healed.
 const CALM_US: u64 = 120_000_000;
-/// The longest time that a call may take beside its rivals.
-const TURN_US: u64 = 8_000_000;
 
 #[derive(Clone, Debug)]
 pub struct Failure {
@@ -53,7 +51,7 @@ fn run_world(plan: Plan) -> Verdict {
     }
     let World { mut scene, nodes, .. } = world;
     if scene.plan.rivals
-        && let Err(why) = check::turns(&scene.evidence.history, TURN_US)
+        && let Err(why) = scene.evidence.turns.check(&scene.evidence.history, scene.plan.processes)
     {
         scene.fail(why);
     }

@@ -23,7 +23,7 @@ mod xattrs;
 pub(crate) use data::mix;
 pub use data::{WriteId, whole};
 pub use history::{Act, History, LockId, NameId, Record, Saw};
-pub use turns::turns;
+pub(crate) use turns::Turns;
 
 /// Checks a history. Returns the number of objects for which the search was given up without a result. The error
 /// describes an impossible observation.

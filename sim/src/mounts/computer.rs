@@ -499,6 +499,7 @@ impl Computer {
             scene.evidence.news = look_at(act).map(|look| (self.mount, look));
         }
         scene.evidence.history.end(entry, scene.now, saw);
+        scene.evidence.turns.call_ended(self.mount, entry);
         let pause = self.loops.get(at).map_or(scene.plan.think_us, |its_loop| its_loop.pause);
         let audits = valid.is_some() && process.audits();
         // Bursts of calls fill the journal.

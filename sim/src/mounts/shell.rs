@@ -185,6 +185,7 @@ impl Shell {
             ToMount::Reclaim(_) => scene.count("delegations recalled"),
             ToMount::Kept { objects, .. } if !objects.is_empty() => scene.count("copies handed over"),
             ToMount::Recall(_) => scene.count("copies recalled"),
+            ToMount::Replies(replies) => scene.evidence.turns.replied(self.mount, replies),
             _ => {}
         }
         let Some(planted) = scene.plan.planted else { return vec![message] };

@@ -2,7 +2,7 @@
 
 use super::dates::Dates;
 use super::journals::Journals;
-use crate::check::{Act, History, Saw};
+use crate::check::{Act, History, Saw, Turns};
 use baton_core::meta::Answer;
 use baton_core::meta::changes::{Applied, Change};
 use baton_core::session::Reply;
@@ -14,6 +14,7 @@ pub(crate) struct Evidence {
     pub(crate) history: History,
     pub(crate) journals: Journals,
     pub(crate) dates: Dates,
+    pub(crate) turns: Turns,
     /// A look at something that this mount has just changed ahead. The next idle program of another mount takes it.
     pub(crate) news: Option<(usize, Act)>,
     /// A file whose owner changes while the answer to its lookup is late, and the act that checks the owner afterwards.
