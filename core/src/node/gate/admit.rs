@@ -2,8 +2,8 @@
 //!
 //! **Tokens.** A command is admitted when it holds the tokens of all objects that it touches, exclusively, and keeps
 //! them until this node has applied it. On every node, commands take tokens in the order of the inode numbers, so that
-//! they never wait for each other in a circle. A request for many delegations has its later tokens come meanwhile,
-//! without holding them.
+//! they never wait for each other in a circle. A command that takes or returns many delegations has its later tokens
+//! come meanwhile, without holding them.
 //!
 //! **Names** are changed by one command at a time, because the objects that a command touches depend on what its names
 //! refer to. If a command had to wait for tokens, its names may refer to other objects by then, so they are looked up
@@ -239,8 +239,8 @@ impl Gate {
     }
 
     /// Looks up the objects that a command touches and the tokens that it needs. The result is final if the command
-    /// held all of these tokens already. Otherwise the command gives its tokens back, because all commands must take
-    /// them in the same order.
+    /// held all of these tokens already. Otherwise the command gives back those after the first new one, because all
+    /// commands must take them in the same order. It keeps the others, or another node could change its names every time.
     fn look_what_it_touches(&mut self, waiting: &mut Waiting, here: &Here, out: &mut Outbox) -> Result<(), Fault> {
         out.load.looks();
         let objects = waiting.command.op.touches(&*here.state.read())?;
@@ -255,9 +255,9 @@ impl Gate {
         } else {
             waiting.stage = Stage::TakesTokens;
             let before = std::mem::replace(&mut waiting.tokens, tokens);
-            for ino in before.into_iter().take(std::mem::take(&mut waiting.has)) {
-                self.end_use(ino, here);
-            }
+            let held = &before[..waiting.has];
+            waiting.has = held.iter().zip(&waiting.tokens).take_while(|(held, needed)| held == needed).count();
+            held[waiting.has..].iter().for_each(|ino| self.end_use(*ino, here));
         }
         Ok(())
     }
@@ -274,7 +274,7 @@ impl Gate {
             let has = if waiting.wants { self.tokens.take(ino) } else { self.tokens.want(ino, here.mono()) };
             waiting.wants = !has;
             if !has {
-                if at_once && waiting.command.op.delegates().is_some() {
+                if at_once && matches!(waiting.command.op, Op::Delegate(_) | Op::Return(_)) {
                     for later in &waiting.tokens[waiting.has + 1..] {
                         self.tokens.summon(*later, here.mono());
                     }

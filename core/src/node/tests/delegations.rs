@@ -1,9 +1,11 @@
 //! Conversations about delegations in which a follower has tokens.
 
 use super::*;
-use crate::meta::ops::{BreakLocks, Delegate, GetTerms, GiveWay, Mknod, ReadDir, Return, SetAttr, Unlink};
+use crate::meta::ops::{
+    BreakLocks, Delegate, GetTerms, GiveWay, Mknod, ReadDir, Rename, RenameHow, Return, SetAttr, Unlink,
+};
 use crate::meta::testing::{SET_NOTHING, name};
-use crate::meta::{Answer, Op};
+use crate::meta::{Answer, Op, Store};
 use crate::types::{Cookie, Kind, Object};
 
 const A: Conn = Conn(51);
@@ -179,6 +181,29 @@ fn a_refused_command_has_its_turn_before_its_objects_are_delegated_again() {
         cluster.says_at(node, A, ToNode::Empty);
         assert_eq!(holds_after(&mut cluster, take(DIR)), [true, false]);
     }
+}
+
+#[test]
+fn a_command_keeps_the_token_of_its_directory_if_it_finds_a_newer_file_there() {
+    let (mut cluster, node, far) = with_files();
+    let leader = cluster.leader();
+    let near = cluster.attach_at(leader, B);
+    let command = |op: Op, session, number| ToNode::Commands(vec![Command { op, ..Cluster::mkdir(session, number) }]);
+    assert_eq!([(); 2].map(|()| cluster.asks_about(node, A, FILES[0])), [0, 1]);
+    cluster.says_at(node, A, ToNode::Empty);
+    cluster.no_appends.insert(node);
+    let make = Mknod { dir: DIR, name: name("x"), kind: Kind::File, mode: 0o644, rdev: 0 };
+    cluster.says_at(leader, B, command(make.into(), near, 1));
+    cluster.says_at(leader, B, ToNode::Empty);
+    let rename = Rename { dir: DIR, name: name("a"), new_dir: DIR, new_name: name("x"), how: RenameHow::Replace };
+    cluster.says_at(node, A, command(rename.into(), far, 5));
+    cluster.says_at(leader, B, command(Unlink { dir: DIR, name: name("x") }.into(), near, 2));
+    cluster.no_appends.clear();
+    // A new entry makes the leader send the missing ones.
+    cluster.attach_at(leader, Conn(53));
+    cluster.pass(2_000_000);
+    let found = ["a", "x"].map(|file| cluster.machine(leader).here.state.read().find_entry(DIR, &name(file)).unwrap());
+    assert_eq!(found, [None, None], "the rename came first");
 }
 
 #[test]

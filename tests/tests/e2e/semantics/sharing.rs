@@ -4,7 +4,7 @@ use super::TRIES_FOR;
 use super::ahead::{held_file, mount};
 use super::editing::{FILES, existing_files};
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Delay, Dice, eventually, eventually_ok, folder, go_first, sh};
+use baton_tests::harness::{Cluster, Delay, Dice, Mount, eventually, eventually_ok, folder, go_first, sh};
 use rustix::fs::OFlags;
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Write};
@@ -102,18 +102,16 @@ fn a_far_mount_gets_its_turn_at_a_file_that_a_near_one_writes_without_a_pause() 
     assert_eq!(fs::read_to_string(near.path("log")).unwrap().matches('\n').count(), LINES);
 }
 
-/// Has a far mount change `d/file`, while a near one keeps renaming `new` to that name.
-fn change_a_replaced_name(new: &str, pause: Duration, change: impl Fn(&Path) -> std::io::Result<()> + Sync) {
-    go_first();
-    let cluster = Cluster::start();
-    let way = Delay::to(cluster.address(cluster.follower()), Duration::from_millis(100)).address();
-    let (near, far) = (mount(cluster.address(cluster.leader()), "fsync"), mount(&way, "op,stay,soft,timeout=20"));
+/// Has the far mount change `d/file`, while the near one keeps renaming `new` to that name.
+fn change_a_replaced_name(
+    [near, far]: [&Mount; 2],
+    (new, pause): (&str, Duration),
+    change: impl Fn(&Path) -> std::io::Result<()> + Sync,
+) {
     let publish = || {
         fs::write(near.path(new), "").and_then(|()| fs::rename(near.path(new), near.path("d/file"))).unwrap();
         std::thread::sleep(pause);
     };
-    // The near mount reserves the numbers of its files before the directory gets one.
-    held_file(&cluster, &near, "first", OFlags::empty());
     fs::create_dir(far.path("d")).unwrap();
     (0..100).for_each(|_| publish());
     std::thread::scope(|scope| {
@@ -125,15 +123,40 @@ fn change_a_replaced_name(new: &str, pause: Duration, change: impl Fn(&Path) -> 
     });
 }
 
-#[test]
-fn a_far_mount_removes_a_name_that_a_near_one_keeps_replacing() {
-    change_a_replaced_name("new", Duration::ZERO, |file| fs::remove_file(file));
+fn near_and_far(cluster: &Cluster) -> [Mount; 2] {
+    let way = Delay::to(cluster.address(cluster.follower()), Duration::from_millis(100)).address();
+    [mount(cluster.address(cluster.leader()), "fsync"), mount(&way, "op,stay,soft,timeout=20")]
 }
 
-/// A refusal names only the object with the lowest number. At this pace, that is always the file.
+#[test]
+fn a_far_mount_removes_a_name_that_a_near_one_keeps_replacing() {
+    go_first();
+    let cluster = Cluster::start();
+    change_a_replaced_name(near_and_far(&cluster).each_ref(), ("new", Duration::ZERO), |file| fs::remove_file(file));
+}
+
 #[test]
 fn a_far_mount_renames_a_file_that_the_holder_of_its_directory_keeps_replacing() {
-    change_a_replaced_name("d/new", Duration::from_millis(10), |file| fs::rename(file, file.with_file_name("taken")));
+    go_first();
+    let cluster = Cluster::start();
+    let [near, far] = &near_and_far(&cluster);
+    // A refusal names the object with the lowest number. The near mount reserves its numbers before the directory gets
+    // one, and does not use them up at this pace.
+    held_file(&cluster, near, "first", OFlags::empty());
+    let slowly = ("d/new", Duration::from_millis(10));
+    change_a_replaced_name([near, far], slowly, |file| fs::rename(file, file.with_file_name("taken")));
+}
+
+#[test]
+fn a_mount_at_a_far_node_returns_many_directories_without_a_round_trip_for_each() {
+    const DIRECTORIES: usize = 800;
+    go_first();
+    let cluster = Cluster::start_all_apart(Duration::from_millis(30), &[]);
+    let maker = mount(cluster.address(cluster.follower()), "fsync,stay");
+    let reader = mount(cluster.address(cluster.leader()), "op,stay,soft,timeout=20");
+    held_file(&cluster, &maker, "first", OFlags::empty());
+    sh(maker.dir(), &format!("mkdir d; cd d; seq {DIRECTORIES} | xargs mkdir; sync ."));
+    assert_eq!(fs::read_dir(reader.path("d")).unwrap().map(Result::unwrap).count(), DIRECTORIES);
 }
 
 #[test]
