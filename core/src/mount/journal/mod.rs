@@ -42,7 +42,7 @@ pub(super) struct Journal {
     due: u64,
     applied: u64,
     pace: Pace,
-    /// The data of the writes, copies and extended attributes that were made ahead and are not applied yet.
+    /// The bytes of the changes that were made ahead and are not applied yet.
     bytes: usize,
     changed: Changed,
     /// The calls that wait until a position is applied.
@@ -116,6 +116,8 @@ impl Journal {
             let bytes = match &*replay.op {
                 Op::SetXattr(set) => set.value.len(),
                 Op::CopyRange(copy) => copy.len as usize,
+                // A truncation takes as much of the window as a long write.
+                Op::SetAttr(set) if set.size.is_some() => INLINE_WRITE_MAX,
                 _ => 0,
             };
             self.bytes += bytes;
