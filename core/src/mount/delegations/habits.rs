@@ -21,6 +21,8 @@ const SECOND_CHANGE_US: u64 = 10_000_000;
 /// The time for which an object is left alone at first, and how often this time doubles.
 const QUIET_US: u64 = 1_000_000;
 const DOUBLINGS: u32 = 5;
+/// The time for which a directory is watched after a command has found one of its names in another mount's hands.
+const CONTESTED_US: u64 = 3_000_000;
 /// The streak that ends the first pause, and the number of changes with which a delegation has paid off.
 const STREAK: usize = 8;
 const PAID_OFF: usize = 256;
@@ -56,7 +58,7 @@ struct Habit {
     changing_until: u64,
     asked_until: u64,
     quiet_until: u64,
-    /// The end that the pause would have without a streak.
+    /// The end that the pause would have without a streak, or the end of a contest.
     watched_until: u64,
     recalls: u32,
     /// This mount's changes of names or bytes since the last recall, or since another mount's change.
@@ -81,7 +83,7 @@ impl Habits {
         self.of.get(&ino).is_some_and(|habit| now < habit.quiet_until)
     }
 
-    /// Whether others may still be repeating a command that has led to a recall. No streak ends this time.
+    /// Whether others may still be repeating a command in this directory. No streak ends this time.
     pub(super) fn is_watched(&self, ino: Ino, now: u64) -> bool {
         self.of.get(&ino).is_some_and(|habit| now < habit.watched_until)
     }
@@ -208,13 +210,21 @@ impl Habits {
                 habit.recalls = 0;
             }
             habit.quiet_until = now + (QUIET_US << habit.recalls);
-            habit.watched_until = habit.quiet_until;
+            habit.watched_until = habit.watched_until.max(habit.quiet_until);
             habit.recalls = DOUBLINGS.min(habit.recalls + 1);
         }
     }
 
+    /// Notes that a command has found a name delegated to another mount. More mounts may be waiting for that name.
+    pub(super) fn was_refused_in(&mut self, dir: Ino, now: u64) {
+        let habit = self.of(dir);
+        habit.watched_until = habit.watched_until.max(now + CONTESTED_US);
+    }
+
     pub(super) fn sweep(&mut self, now: u64) {
-        self.of.retain(|_, habit| now < habit.changing_until.max(habit.quiet_until + (QUIET_US << habit.recalls)));
+        self.of.retain(|_, habit| {
+            now < habit.changing_until.max(habit.watched_until).max(habit.quiet_until + (QUIET_US << habit.recalls))
+        });
     }
 }
 

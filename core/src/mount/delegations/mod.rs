@@ -268,7 +268,12 @@ impl Delegations {
                 self.habits.has_reached(attr.ino, attr.version)
             }
             (_, Reply::Done(Answer::Delegated(ino))) => {
-                op.names().into_iter().for_each(|(dir, name)| self.hint(dir, name, *ino))
+                for (dir, name) in op.names() {
+                    self.hint(dir, name, *ino);
+                    if !self.records.holds(*ino) {
+                        self.habits.was_refused_in(dir, now);
+                    }
+                }
             }
             (_, Reply::Done(Answer::Unfinished)) => {}
             _ => op.names().into_iter().for_each(|changed| self.hints.retain(|hint| (hint.0, &hint.1) != changed)),
