@@ -112,8 +112,10 @@ fn calls_that_time_out_leave_no_old_copies_and_no_locks() {
 
 #[test]
 fn each_call_gets_its_turn_beside_near_and_far_rivals() {
-    // In seed 580, a far mount renames a file in a directory whose holder keeps replacing that file.
-    let plans = (1..=12).chain([580]).map(|seed| Plan::new(seed, Size::Small).working_ahead().with_rivals());
+    // In seed 478, a name keeps changing while a command takes its tokens. In 638, a holder keeps truncating its file.
+    // In 693, a follower admits the return of many directories. In 1,118, four mounts replace one name in turn.
+    let plans =
+        (1..=12).chain([478, 638, 693, 1_118]).map(|seed| Plan::new(seed, Size::Small).working_ahead().with_rivals());
     assert_has(&passes(plans), &["delegations recalled"]);
 }
 

@@ -21,13 +21,17 @@ enum Step {
     Close,
     Append,
     Overwrite,
+    Truncate,
+    Punch,
     Read,
     Sync,
     Stat,
     Chmod,
     SetXattr,
+    GetXattr,
     /// Renames or links the name to the loop's other name.
     Rename,
+    Exchange,
     Link,
     Unlink,
     Mkdir,
@@ -37,30 +41,40 @@ enum Step {
     Unlock,
     /// Goes on with another name in the same directory.
     NextName,
+    OtherName,
 }
 
-const LOOPS: [&[Step]; 18] = [
+/// The loops that keep making or changing files, and so work ahead.
+const WRITERS: &[&[Step]] = &[
     &[Lookup, Create, Append, Close],
     &[Lookup, Create, Overwrite],
     &[Lookup, Create, Append, Sync, Close],
+    &[Lookup, Create, Truncate, Append, Read, Close],
     &[Lookup, Create, Append, Close, Rename],
+    &[Lookup, Create, Append, Close, Exchange, Unlink, OtherName, Lookup, Create, Close, OtherName],
     &[Lookup, Create, Append, Close, Link, Unlink],
+    &[Lookup, Create, Append, Close, OtherName, Unlink, OtherName, Link, Unlink],
     &[Lookup, Create, Append, Close, Unlink],
     &[Lookup, Create, Append, Close, NextName],
+];
+const OTHERS: &[&[Step]] = &[
+    &[Lookup, Create, Punch, Close],
     &[Lookup, Open, Read, Close],
     &[Lookup, Stat],
     &[Lookup, Chmod],
     &[Lookup, Chmod, NextName],
     &[Lookup, SetXattr],
+    &[Lookup, GetXattr],
+    &[Lookup, Link, OtherName, Unlink, OtherName],
     &[Unlink],
     &[Rename],
+    &[Exchange],
     &[Mkdir, Rmdir],
+    &[Mkdir, Rename],
     &[List],
     &[List, Lookup, Stat, NextName],
     &[Lock, Unlock],
 ];
-/// The number of loops that write, which come first.
-const WRITERS: usize = 7;
 const DIRECTORIES: usize = 2;
 const NAMES: usize = 3;
 
@@ -76,18 +90,16 @@ pub(crate) struct Loop {
 }
 
 impl Loop {
-    /// Chooses a loop. A busy one makes so many changes that its mount asks for each delegation again at once.
+    /// Chooses a loop. A busy one mostly writes, and so often that its mount asks for each delegation again at once.
     pub(crate) fn new(rng: &mut Rng, is_busy: bool) -> Loop {
         // One of each loop's names is the same for all.
         let mut names = [(0, 0), (rng.below(DIRECTORIES), rng.range(1, NAMES as u64) as NameId)];
         if rng.one_in(3) {
             names.reverse();
         }
-        let (loops, pause) = match is_busy {
-            true => (WRITERS, 200),
-            false => (LOOPS.len(), [5_000, 50_000, 500_000][rng.below(3)]),
-        };
-        Loop { steps: LOOPS[rng.below(loops)], next: 0, names, dirs: Vec::new(), pause }
+        let pause = if is_busy { 200 } else { [5_000, 50_000, 500_000][rng.below(3)] };
+        let loops = if rng.one_in(3) == is_busy { OTHERS } else { WRITERS };
+        Loop { steps: loops[rng.below(loops.len())], next: 0, names, dirs: Vec::new(), pause }
     }
 
     /// Returns the next act of a process.
@@ -124,12 +136,16 @@ impl Loop {
             Close => open.map(|_| Act::Release)?,
             Append => Act::Write { ino: open?, at: None, len: rng.range(8, 24), id: rng.next() },
             Overwrite => Act::Write { ino: open?, at: Some(0), len: 8, id: rng.next() },
+            Truncate => Act::Truncate { ino: open?, size: 0 },
+            Punch => Act::Punch { ino: open?, offset: 0, len: 8 },
             Read => Act::Read { ino: open?, offset: 0, len: 1_000 },
             Sync => Act::Sync { ino: open? },
             Stat => Act::Stat { ino: found? },
             Chmod => Act::Chmod { ino: found?, mode: 0o600 | rng.below(64) as u16 },
             SetXattr => Act::SetXattr { ino: found?, id: rng.next() },
+            GetXattr => Act::GetXattr { ino: found? },
             Rename => Act::Rename { dir, name, new_dir, new_name, how: RenameHow::Replace },
+            Exchange => Act::Rename { dir, name, new_dir, new_name, how: RenameHow::Exchange },
             Link => Act::Link { ino: found?, dir: new_dir, name: new_name },
             Unlink => Act::Unlink { dir, name },
             Mkdir => Act::Mkdir { dir, name },
@@ -140,6 +156,10 @@ impl Loop {
             Unlock => Act::Unlock { lock: *process.locked.first()? },
             NextName => {
                 self.names[0].1 = rng.below(NAMES) as NameId;
+                return None;
+            }
+            OtherName => {
+                self.names.reverse();
                 return None;
             }
         })
