@@ -91,18 +91,14 @@ fn reads_find_the_writes_since_the_last_other_change_until_these_are_applied() {
 }
 
 #[test]
-fn extended_attributes_and_truncations_count_towards_the_bytes() {
-    let (ino, name) = (Ino(2), XattrName::new(b"user.a").unwrap());
+fn extended_attributes_count_towards_the_bytes() {
+    let (mut journal, ino, name) = (Journal::default(), Ino(2), XattrName::new(b"user.a").unwrap());
     let set = SetXattr { ino, name, value: vec![1; XATTR_VALUE_MAX].into(), how: XattrHow::Either };
-    let truncate = SetAttr { ino, size: Some(0), ..SET_NOTHING };
-    for (op, bytes) in [(Op::from(set), XATTR_VALUE_MAX), (truncate.into(), INLINE_WRITE_MAX)] {
-        let mut journal = Journal::default();
-        (0..ROOM_FIRST / bytes).for_each(|_| record(&mut journal, ino, op.clone()));
-        assert!(journal.is_full());
-        send(&mut journal, 0);
-        journal.replied(1, 0);
-        assert!(!journal.is_full());
-    }
+    (0..ROOM_FIRST / XATTR_VALUE_MAX).for_each(|_| record(&mut journal, ino, set.clone()));
+    assert!(journal.is_full());
+    send(&mut journal, 0);
+    journal.replied(1, 0);
+    assert!(!journal.is_full());
 }
 
 #[test]

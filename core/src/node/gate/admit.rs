@@ -2,8 +2,8 @@
 //!
 //! **Tokens.** A command is admitted when it holds the tokens of all objects that it touches, exclusively, and keeps
 //! them until this node has applied it. On every node, commands take tokens in the order of the inode numbers, so that
-//! they never wait for each other in a circle. A command that takes or returns many delegations has its later tokens
-//! come meanwhile, without holding them.
+//! they never wait for each other in a circle. The later tokens of a waiting command, and those of the commands
+//! after it, come meanwhile without being held. Otherwise each of them would cost its own round trip.
 //!
 //! **Names** are changed by one command at a time, because the objects that a command touches depend on what its names
 //! refer to. If a command had to wait for tokens, its names may refer to other objects by then, so they are looked up
@@ -24,7 +24,7 @@ use crate::node::io::Conn;
 use crate::protocol::Item;
 use crate::session::Command;
 use crate::types::{Errno, Ino, Name, Object, Principal, SessionId};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// If no command of a session was applied for this long, its admitted commands are sent to the leader again.
 const HELD_AGAIN_US: u64 = 500_000;
@@ -50,6 +50,13 @@ impl Gate {
         let stage = if elsewhere { Stage::AdmittedElsewhere } else { Stage::TakesTokens };
         let mut waiting = Waiting::new(command, deny, here.mono(), stage);
         if let Some(before) = self.admission.waiting.get_mut(&session) {
+            if !elsewhere && deny.is_none() && out.load.may_look() {
+                let objects = waiting.command.op.touches(&*here.state.read()).unwrap_or_default();
+                out.load.looks();
+                for ino in BTreeSet::from_iter(objects.iter().map(Object::ino)) {
+                    self.tokens.summon(ino, here.mono());
+                }
+            }
             before.push_back(waiting);
         } else if out.load.may_look() && self.may_change(&mut waiting, here, connected, out) {
             return self.goes_on(waiting, here, out);
@@ -274,7 +281,7 @@ impl Gate {
             let has = if waiting.wants { self.tokens.take(ino) } else { self.tokens.want(ino, here.mono()) };
             waiting.wants = !has;
             if !has {
-                if at_once && matches!(waiting.command.op, Op::Delegate(_) | Op::Return(_)) {
+                if at_once {
                     for later in &waiting.tokens[waiting.has + 1..] {
                         self.tokens.summon(*later, here.mono());
                     }

@@ -207,6 +207,25 @@ fn a_command_keeps_the_token_of_its_directory_if_it_finds_a_newer_file_there() {
 }
 
 #[test]
+fn a_follower_asks_for_the_tokens_of_all_waiting_commands_at_once() {
+    let (mut cluster, node, session) = with_files();
+    FILES.iter().for_each(|file| assert_eq!([(); 2].map(|()| cluster.asks_about(node, A, *file)), [0, 1]));
+    cluster.cut.insert(node);
+    cluster.sent.clear();
+    let rename = Rename { dir: DIR, name: name("a"), new_dir: DIR, new_name: name("b"), how: RenameHow::Replace };
+    let chmod = SetAttr { ino: FILES[2], mode: Some(0o600), ..SET_NOTHING };
+    let commands = [rename.into(), chmod.into()].into_iter().zip(5..);
+    let commands = commands.map(|(op, number)| Command { op, ..Cluster::mkdir(session, number) });
+    cluster.says_at(node, A, ToNode::Commands(commands.collect()));
+    let about = |(_, _, message): &(_, _, ToPeer)| match message {
+        ToPeer::Tokens { parcel, .. } => parcel.messages.iter().map(|message| message.object).collect(),
+        _ => Vec::new(),
+    };
+    let wanted = BTreeSet::from_iter(cluster.sent.iter().flat_map(about));
+    assert!(wanted.is_superset(&FILES.into()), "{wanted:?}");
+}
+
+#[test]
 fn a_file_is_not_delegated_again_while_an_order_to_break_its_locks_may_be_repeated() {
     let (mut cluster, node, _) = with_files();
     let leader = cluster.leader();
