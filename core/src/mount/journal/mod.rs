@@ -19,7 +19,7 @@ mod uploads;
 use super::call::CallId;
 use super::io::{Output, SliceFault};
 use super::under_way::JOURNAL;
-use crate::limits::{INLINE_WRITE_MAX, REPLAYED_WRITE_MAX};
+use crate::limits::{INLINE_WRITE_MAX, REPLAYED_WRITE_MAX, SESSION_WINDOW, SESSION_WINDOW_BYTES};
 use crate::meta::Op;
 use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
 use crate::types::{Cred, Ino, NodeId, SliceId};
@@ -28,6 +28,11 @@ use changed::{Changed, Written};
 use pace::Pace;
 use std::collections::{BTreeSet, VecDeque};
 use uploads::{Upload, Uploads};
+
+/// A truncation takes the place of this many commands in the window, because it weighs as much as the longest inline write.
+const FOR_A_TRUNCATION: usize = SESSION_WINDOW * INLINE_WRITE_MAX / SESSION_WINDOW_BYTES;
+/// A slice that is stored in turn takes two round trips alone. The journal takes about 16 of them, and 5 far away.
+const FOR_AN_UPLOAD_IN_TURN: usize = SESSION_WINDOW / 4;
 
 #[derive(Default)]
 pub(super) struct Journal {
@@ -42,8 +47,12 @@ pub(super) struct Journal {
     due: u64,
     applied: u64,
     pace: Pace,
-    /// The bytes of the changes that were made ahead and are not applied yet.
+    /// The data of the writes, copies and extended attributes that were made ahead and are not applied yet.
     bytes: usize,
+    /// The number of such truncations.
+    truncations: usize,
+    /// Whether a slice is stored only when everything before it is applied.
+    uploads_in_turn: bool,
     changed: Changed,
     /// The calls that wait until a position is applied.
     waiting: BTreeSet<(u64, CallId)>,
@@ -72,10 +81,11 @@ struct Sent {
     is_timed: bool,
 }
 
-/// The bytes of a change that was made ahead, and the time of the program's call.
+/// The costs of a change that was made ahead, and the time of the program's call.
 #[derive(Clone, Copy, Default)]
 struct Load {
     bytes: usize,
+    truncates: bool,
     since: u64,
 }
 
@@ -92,7 +102,13 @@ impl Entry {
 /// Entering.
 impl Journal {
     pub(super) fn is_full(&self) -> bool {
-        self.pace.is_full(self.unsent.len() + self.sent.len(), self.bytes)
+        self.pace.is_full(self.unsent.len() + self.sent.len() + self.surcharge(), self.bytes)
+    }
+
+    /// Returns the number of further commands that the slow ones count as.
+    fn surcharge(&self) -> usize {
+        let in_turn = if self.uploads_in_turn { self.uploads.count() } else { 0 };
+        self.truncations * FOR_A_TRUNCATION + in_turn * FOR_AN_UPLOAD_IN_TURN
     }
 
     /// Adds a command that is due at once.
@@ -109,19 +125,19 @@ impl Journal {
             if self.merge(&cred, &replay, data).is_none() {
                 let (bytes, open) =
                     (data.len(), Open { ino, end: offset + data.len() as u64, pieces: vec![data.clone()] });
-                self.append(JOURNAL, cred, replay.into(), Load { bytes, since: now });
+                self.append(JOURNAL, cred, replay.into(), Load { bytes, truncates: false, since: now });
                 self.open = Some(open);
             }
         } else {
             let bytes = match &*replay.op {
                 Op::SetXattr(set) => set.value.len(),
                 Op::CopyRange(copy) => copy.len as usize,
-                // A truncation takes as much of the window as a long write.
-                Op::SetAttr(set) if set.size.is_some() => INLINE_WRITE_MAX,
                 _ => 0,
             };
+            let truncates = matches!(&*replay.op, Op::SetAttr(set) if set.size.is_some());
             self.bytes += bytes;
-            self.append(JOURNAL, cred, replay.into(), Load { bytes, since: now });
+            self.truncations += usize::from(truncates);
+            self.append(JOURNAL, cred, replay.into(), Load { bytes, truncates, since: now });
         }
         let is_write = self.open.is_some();
         inos.for_each(|ino| self.changed.note(ino, self.last, is_write));
@@ -179,13 +195,14 @@ impl Journal {
     }
 
     pub(super) fn flush_if_due(&mut self, now: u64) {
-        if self.is_gathering() && self.pace.sends(self.last - self.due, self.bytes, now) {
+        if self.is_gathering() && self.pace.sends(self.last - self.due + self.surcharge() as u64, self.bytes, now) {
             self.flush();
         }
     }
 
     /// Has the data of due writes stored. `in_turn`: a write waits until everything before it is applied.
     pub(super) fn upload(&mut self, in_turn: bool, name: impl FnMut() -> SliceId, now: u64, out: &mut Vec<Output>) {
+        self.uploads_in_turn = in_turn;
         let first = || self.unsent.front().filter(|_| self.sent.is_empty()).map_or(0, |first| first.position);
         self.uploads.begin(if in_turn { first() } else { self.due }, name, now, out);
     }
@@ -214,6 +231,7 @@ impl Journal {
         for sent in self.sent.drain(..self.sent.partition_point(|sent| sent.number <= number)) {
             self.applied = sent.position;
             self.bytes -= sent.load.bytes;
+            self.truncations -= usize::from(sent.load.truncates);
             if sent.is_timed {
                 self.pace.applied(sent.load.bytes, now - sent.load.since);
             }

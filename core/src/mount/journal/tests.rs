@@ -102,6 +102,23 @@ fn extended_attributes_count_towards_the_bytes() {
 }
 
 #[test]
+fn the_journal_takes_few_changes_of_the_slow_kinds() {
+    let room_for = |in_turn, change: &dyn Fn(&mut Journal, u64)| {
+        let mut journal = Journal::default();
+        journal.upload(in_turn, || SLICE, 0, &mut Vec::new());
+        ((2..).take_while(|file| (!journal.is_full()).then(|| change(&mut journal, *file)).is_some()).count(), journal)
+    };
+    let photo = |journal: &mut Journal, file| write(journal, file, 0, 100_000);
+    assert_eq!([false, true].map(|in_turn| room_for(in_turn, &photo).0), [84, 17]);
+    let (truncations, mut journal) = room_for(false, &|journal, file| {
+        record(journal, Ino(file), SetAttr { ino: Ino(file), size: Some(0), ..SET_NOTHING })
+    });
+    assert_eq!([truncations, send(&mut journal, 0).len()], [241; 2]);
+    journal.replied(1, 0);
+    assert!(!journal.is_full());
+}
+
+#[test]
 fn only_replies_make_room_and_end_a_wait() {
     let mut journal = Journal::default();
     (0..JOURNAL_COMMANDS_MAX as u64).for_each(|file| write(&mut journal, 1 + file, 0, 1));

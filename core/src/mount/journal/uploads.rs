@@ -36,6 +36,10 @@ impl Uploads {
         self.waiting.push_back(upload);
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.waiting.len() + self.begun.len()
+    }
+
     /// Begins to store the writes up to this position, as far as there is room, and repeats failed attempts.
     pub(super) fn begin(&mut self, up_to: u64, mut name: impl FnMut() -> SliceId, now: u64, out: &mut Vec<Output>) {
         while self.begun.len() < AT_ONCE && self.waiting.front().is_some_and(|next| next.position <= up_to) {
