@@ -149,13 +149,14 @@ fn a_far_mount_renames_a_file_that_the_holder_of_its_directory_keeps_replacing()
 
 #[test]
 fn a_mount_at_a_far_node_returns_many_directories_without_a_round_trip_for_each() {
-    const DIRECTORIES: usize = 800;
+    const DIRECTORIES: usize = 1_000;
     go_first();
     let cluster = Cluster::start_all_apart(Duration::from_millis(30), &[]);
     let maker = mount(cluster.address(cluster.follower()), "fsync,stay");
-    let reader = mount(cluster.address(cluster.leader()), "op,stay,soft,timeout=20");
+    let reader = mount(cluster.address(cluster.leader()), "op,stay,soft,timeout=10");
     held_file(&cluster, &maker, "first", OFlags::empty());
-    sh(maker.dir(), &format!("mkdir d; cd d; seq {DIRECTORIES} | xargs mkdir; sync ."));
+    // The listing brings a token to the follower, which then admits the return itself.
+    sh(maker.dir(), &format!("mkdir d; cd d; seq {DIRECTORIES} | xargs mkdir; sync .; ls -lR"));
     assert_eq!(fs::read_dir(reader.path("d")).unwrap().map(Result::unwrap).count(), DIRECTORIES);
 }
 
