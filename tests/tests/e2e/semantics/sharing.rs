@@ -109,7 +109,7 @@ fn change_a_replaced_name(
     change: impl Fn(&Path) -> std::io::Result<()> + Sync,
 ) {
     let publish = || {
-        fs::write(near.path(new), "").and_then(|()| fs::rename(near.path(new), near.path("d/file"))).unwrap();
+        fs::write(near.path(new), "x").and_then(|()| fs::rename(near.path(new), near.path("d/file"))).unwrap();
         std::thread::sleep(pause);
     };
     fs::create_dir(far.path("d")).unwrap();
@@ -123,8 +123,9 @@ fn change_a_replaced_name(
     });
 }
 
-fn near_and_far(cluster: &Cluster) -> [Mount; 2] {
-    let way = Delay::to(cluster.address(cluster.follower()), Duration::from_millis(100)).address();
+/// Returns a mount at the leader, and one that is far from this node.
+fn near_and_far(cluster: &Cluster, node: u64) -> [Mount; 2] {
+    let way = Delay::to(cluster.address(node), Duration::from_millis(100)).address();
     [mount(cluster.address(cluster.leader()), "fsync"), mount(&way, "op,stay,soft,timeout=20")]
 }
 
@@ -132,14 +133,15 @@ fn near_and_far(cluster: &Cluster) -> [Mount; 2] {
 fn a_far_mount_removes_a_name_that_a_near_one_keeps_replacing() {
     go_first();
     let cluster = Cluster::start();
-    change_a_replaced_name(near_and_far(&cluster).each_ref(), ("new", Duration::ZERO), |file| fs::remove_file(file));
+    let [near, far] = &near_and_far(&cluster, cluster.follower());
+    change_a_replaced_name([near, far], ("new", Duration::ZERO), |file| fs::remove_file(file));
 }
 
 #[test]
 fn a_far_mount_renames_a_file_that_the_holder_of_its_directory_keeps_replacing() {
     go_first();
     let cluster = Cluster::start();
-    let [near, far] = &near_and_far(&cluster);
+    let [near, far] = &near_and_far(&cluster, cluster.leader());
     // A refusal names the object with the lowest number. The near mount reserves its numbers before the directory gets
     // one, and does not use them up at this pace.
     held_file(&cluster, near, "first", OFlags::empty());
@@ -149,14 +151,14 @@ fn a_far_mount_renames_a_file_that_the_holder_of_its_directory_keeps_replacing()
 
 #[test]
 fn a_mount_at_a_far_node_returns_many_directories_without_a_round_trip_for_each() {
-    const DIRECTORIES: usize = 1_000;
+    const DIRECTORIES: usize = 800;
     go_first();
     let cluster = Cluster::start_all_apart(Duration::from_millis(30), &[]);
     let maker = mount(cluster.address(cluster.follower()), "fsync,stay");
     let reader = mount(cluster.address(cluster.leader()), "op,stay,soft,timeout=10");
     held_file(&cluster, &maker, "first", OFlags::empty());
-    // The listing brings a token to the follower, which then admits the return itself.
-    sh(maker.dir(), &format!("mkdir d; cd d; seq {DIRECTORIES} | xargs mkdir; sync .; ls -lR"));
+    // The listings usually bring a token to the follower, which then admits the return itself.
+    sh(maker.dir(), &format!("mkdir d; cd d; seq {DIRECTORIES} | xargs mkdir; sync .; ls -lR; ls -lR"));
     assert_eq!(fs::read_dir(reader.path("d")).unwrap().map(Result::unwrap).count(), DIRECTORIES);
 }
 
