@@ -484,6 +484,10 @@ impl Caller for Calls {
         self.0.rights().squash != Squash::None
     }
 
+    fn forget_at_once(&self, ino: Ino) {
+        self.0.forget_at_once(ino);
+    }
+
     fn mounted(&self, device: Device) -> std::io::Result<()> {
         self.0.set_kernel(device)
     }

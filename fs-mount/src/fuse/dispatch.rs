@@ -43,7 +43,7 @@ impl<C: Caller> Adapter<C> {
         let inodes = Arc::new(Inodes::new(root));
         let refresher = Arc::new(Refresher::new(caller.clone(), inodes.clone()));
         let sizes = Arc::new(Sizes::new(refresher.clone(), inodes.clone()));
-        let moves = Arc::new(Moves::new(refresher.clone(), inodes.clone()));
+        let moves = Arc::new(Moves::new(caller.clone(), refresher.clone(), inodes.clone()));
         Adapter {
             caller,
             root,

@@ -101,6 +101,9 @@ pub trait Caller: Send + Sync + 'static {
         false
     }
 
+    /// Makes the kernel forget an object's attributes, during a request of the kernel about that object.
+    fn forget_at_once(&self, _ino: Ino) {}
+
     /// Takes the device for notices to the kernel, before the first call.
     fn mounted(&self, _device: Device) -> std::io::Result<()> {
         Ok(())

@@ -18,7 +18,7 @@ use super::hold::hold;
 use super::inode::Inodes;
 use super::procfs::poll;
 use super::refresh::Refresher;
-use super::{Kept, OnDone, Who};
+use super::{Caller, OnDone, Who};
 use crate::poison::unpoisoned;
 use baton_core::meta::ops::{Lookup, LookupName};
 use baton_core::meta::{Answer, Query};
@@ -34,6 +34,7 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(1);
 
 pub(super) struct Moves {
+    caller: Arc<dyn Caller>,
     refresher: Arc<Refresher>,
     inodes: Arc<Inodes>,
     /// The last move that each thread has found.
@@ -48,8 +49,8 @@ struct Move {
 }
 
 impl Moves {
-    pub(super) fn new(refresher: Arc<Refresher>, inodes: Arc<Inodes>) -> Moves {
-        Moves { refresher, inodes, found: Mutex::default() }
+    pub(super) fn new(caller: Arc<dyn Caller>, refresher: Arc<Refresher>, inodes: Arc<Inodes>) -> Moves {
+        Moves { caller, refresher, inodes, found: Mutex::default() }
     }
 
     /// Notes that a lookup is about to show a directory in a new place.
@@ -57,12 +58,15 @@ impl Moves {
         let Lookup { dir: parent, name: LookupName::Name(name) } = lookup else { return };
         if self.inodes.can_open() && who.thread().is_some() && !self.inodes.is_own(who.pid) {
             self.found().insert(who.pid, Move { directory, parent, name, found_at: Instant::now() });
+            // Other queries may have passed since the machine's own notice. The kernel now drops their answers.
+            self.caller.forget_at_once(parent);
         }
     }
 
     /// Passes a call on. A query for a new parent's attributes waits until the kernel has moved the directory.
     pub(super) fn call(self: &Arc<Self>, who: Who, call: Call, done: OnDone) {
-        if !matches!(call, Call::Ask(Query::Lookup(_) | Query::GetAttr(_))) || self.found().is_empty() {
+        let shows_attrs = matches!(call, Call::Ask(Query::Lookup(_) | Query::GetAttr(_) | Query::ReadDir(_)));
+        if !shows_attrs || self.found().is_empty() {
             return self.refresher.call(who, call, done);
         }
         let (this, done) = (self.clone(), self.clone().keep_no_new_parent(done));
@@ -77,10 +81,16 @@ impl Moves {
     }
 
     fn keep_no_new_parent(self: Arc<Self>, done: OnDone) -> OnDone {
-        Box::new(move |outcome, kept| {
-            let Ok(Done::Answer(Answer::Attr(attr))) = &outcome else { return done(outcome, kept) };
-            let may_keep = self.found().values().all(|found| found.parent != attr.ino);
-            done(outcome, Kept { attr: kept.attr.filter(|_| may_keep), ..kept });
+        Box::new(move |outcome, mut kept| {
+            let parents = Vec::from_iter(self.found().values().map(|found| found.parent));
+            match &outcome {
+                Ok(Done::Answer(Answer::Attr(attr))) if parents.contains(&attr.ino) => kept.attr = None,
+                Ok(Done::Answer(Answer::Listing { entries, .. })) => {
+                    kept.subdirectories &= !entries.iter().any(|entry| parents.contains(&entry.ino));
+                }
+                _ => {}
+            }
+            done(outcome, kept);
         })
     }
 

@@ -100,6 +100,27 @@ fn a_directory_in_use_is_moved_on_after_another_mount_has_moved_it() {
     assert_eq!(sh(b.dir(), "echo */*/log").trim(), "x/back/log z/last/log z/onward/log z/rotated/log");
 }
 
+#[test]
+fn a_directory_in_use_is_moved_on_while_its_new_parent_is_listed() {
+    if !is_root() {
+        return eprintln!("SKIPPED: only root's mount can open the new parent by its handle");
+    }
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    let top = a.folder("top");
+    let [_, y, z] = ["x", "top/y", "z"].map(|dir| File::open(a.folder(dir)).unwrap());
+    let list = || assert_eq!(fs::read_dir(&top).unwrap().count(), 1);
+    beside(&[&list, &list], || {
+        for name in (0..sized(50, 200)).map(|round| round.to_string()) {
+            let _in_use = File::create(a.folder(&format!("x/{name}")).join("log")).unwrap();
+            fs::rename(b.path("x").join(&name), b.path("top/y").join(&name)).unwrap();
+            // The kernel may keep a listed directory only after the mount has fetched it again.
+            (0..50).for_each(|_| list());
+            renameat(&y, &name, &z, &name).expect(&name);
+        }
+    });
+}
+
 /// A program asks for the path of its working directory or of its open files, and some programs die if the kernel says that these
 /// are gone.
 #[test]
