@@ -29,8 +29,8 @@ use pace::Pace;
 use std::collections::{BTreeSet, VecDeque};
 use uploads::{Upload, Uploads};
 
-/// A truncation takes the place of this many commands in the window, because it weighs as much as the longest inline write.
-const FOR_A_TRUNCATION: usize = SESSION_WINDOW * INLINE_WRITE_MAX / SESSION_WINDOW_BYTES;
+/// The weight that takes the place of one command in the window.
+const COMMAND_WEIGHT: usize = SESSION_WINDOW_BYTES / SESSION_WINDOW;
 /// A slice that is stored in turn takes two round trips alone. The journal takes about 16 of them, and 5 far away.
 const FOR_AN_UPLOAD_IN_TURN: usize = SESSION_WINDOW / 4;
 
@@ -47,10 +47,10 @@ pub(super) struct Journal {
     due: u64,
     applied: u64,
     pace: Pace,
-    /// The data of the writes, copies and extended attributes that were made ahead and are not applied yet.
+    /// The data of the writes and extended attributes that were made ahead and are not applied yet.
     bytes: usize,
-    /// The number of such truncations.
-    truncations: usize,
+    /// The further commands that the other such changes count as. Truncations and copies carry no data, but fill the window.
+    extra: usize,
     /// Whether a slice is stored only when everything before it is applied.
     uploads_in_turn: bool,
     changed: Changed,
@@ -77,7 +77,7 @@ struct Sent {
     number: u64,
     position: u64,
     load: Load,
-    /// Whether this is a change that was made ahead, and that tells the link's speed. The bytes of a copied file do not.
+    /// Whether this is a change that was made ahead, which tells the link's speed.
     is_timed: bool,
 }
 
@@ -85,7 +85,7 @@ struct Sent {
 #[derive(Clone, Copy, Default)]
 struct Load {
     bytes: usize,
-    truncates: bool,
+    extra: usize,
     since: u64,
 }
 
@@ -108,7 +108,7 @@ impl Journal {
     /// Returns the number of further commands that the slow ones count as.
     fn surcharge(&self) -> usize {
         let in_turn = if self.uploads_in_turn { self.uploads.count() } else { 0 };
-        self.truncations * FOR_A_TRUNCATION + in_turn * FOR_AN_UPLOAD_IN_TURN
+        self.extra + in_turn * FOR_AN_UPLOAD_IN_TURN
     }
 
     /// Adds a command that is due at once.
@@ -125,19 +125,17 @@ impl Journal {
             if self.merge(&cred, &replay, data).is_none() {
                 let (bytes, open) =
                     (data.len(), Open { ino, end: offset + data.len() as u64, pieces: vec![data.clone()] });
-                self.append(JOURNAL, cred, replay.into(), Load { bytes, truncates: false, since: now });
+                self.append(JOURNAL, cred, replay.into(), Load { bytes, extra: 0, since: now });
                 self.open = Some(open);
             }
         } else {
-            let bytes = match &*replay.op {
-                Op::SetXattr(set) => set.value.len(),
-                Op::CopyRange(copy) => copy.len as usize,
-                _ => 0,
+            let (bytes, extra) = match &*replay.op {
+                Op::SetXattr(set) => (set.value.len(), 0),
+                other => (0, other.weight() / COMMAND_WEIGHT),
             };
-            let truncates = matches!(&*replay.op, Op::SetAttr(set) if set.size.is_some());
             self.bytes += bytes;
-            self.truncations += usize::from(truncates);
-            self.append(JOURNAL, cred, replay.into(), Load { bytes, truncates, since: now });
+            self.extra += extra;
+            self.append(JOURNAL, cred, replay.into(), Load { bytes, extra, since: now });
         }
         let is_write = self.open.is_some();
         inos.for_each(|ino| self.changed.note(ino, self.last, is_write));
@@ -223,15 +221,14 @@ impl Journal {
     }
 
     pub(super) fn sends(&mut self, &Entry { position, load, ref op, .. }: &Entry, number: u64) {
-        let is_timed = matches!(op, Op::Replay(replay) if replay.op.source().is_none());
-        self.sent.push_back(Sent { number, position, load, is_timed });
+        self.sent.push_back(Sent { number, position, load, is_timed: matches!(op, Op::Replay(_)) });
     }
 
     pub(super) fn replied(&mut self, number: u64, now: u64) {
         for sent in self.sent.drain(..self.sent.partition_point(|sent| sent.number <= number)) {
             self.applied = sent.position;
             self.bytes -= sent.load.bytes;
-            self.truncations -= usize::from(sent.load.truncates);
+            self.extra -= sent.load.extra;
             if sent.is_timed {
                 self.pace.applied(sent.load.bytes, now - sent.load.since);
             }

@@ -132,12 +132,23 @@ fn only_replies_make_room_and_end_a_wait() {
 }
 
 #[test]
-fn copied_bytes_fill_the_journal_and_say_nothing_about_the_link() {
+fn a_fast_link_makes_no_more_room_for_copies() {
     let (mut journal, to) = (Journal::default(), Ino(3));
-    record(&mut journal, to, CopyRange { from: Ino(2), from_offset: 0, to, to_offset: 0, len: ROOM_FIRST as u64 });
-    assert!(journal.is_full());
-    send(&mut journal, 0);
+    (0..100).for_each(|_| journal.pace.applied(1 << 20, 0));
+    let copy = CopyRange { from: Ino(2), from_offset: 0, to, to_offset: 0, len: SESSION_WINDOW_BYTES as u64 / 4 };
+    while !journal.is_full() {
+        record(&mut journal, to, copy.clone());
+    }
+    assert_eq!(send(&mut journal, 0).len(), 4 * JOURNAL_COMMANDS_MAX / SESSION_WINDOW);
     journal.replied(1, 0);
     assert!(!journal.is_full());
+}
+
+#[test]
+fn copies_make_no_more_room_for_bytes() {
+    let (mut journal, to) = (Journal::default(), Ino(3));
+    record(&mut journal, to, CopyRange { from: Ino(2), from_offset: 0, to, to_offset: 0, len: 1 << 20 });
+    send(&mut journal, 0);
+    journal.replied(1, 0);
     assert_eq!([ROOM_FIRST - 1, ROOM_FIRST].map(|bytes| journal.pace.is_full(0, bytes)), [false, true]);
 }
