@@ -238,8 +238,11 @@ fn the_size_does_not_grow_while_a_thread_is_about_to_clear_a_page() {
     assert!(has_state(scene.answer(request), 'S'), "the reply has woken its thread");
 
     scene.answer(page);
-    assert!(["old text 1", "old text 1 2"].contains(&&*scene.finish(read, drop)));
+    // The read began before both appends, and some kernels keep to the size of that moment.
+    let text = scene.finish(read, drop);
+    assert!(["old text", "old text 1", "old text 1 2"].contains(&&*text), "{text:?}");
     [first, second].into_iter().for_each(|lookup| scene.finish(lookup, drop));
+    assert_eq!(scene.finish(scene.begin_read(0), drop), "old text 1 2");
 }
 
 #[test]
