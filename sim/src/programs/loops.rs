@@ -105,7 +105,10 @@ impl Loop {
     /// Returns the next act of a process.
     pub(crate) fn next_act(&mut self, process: &mut Process, rng: &mut Rng) -> (Act, Option<Held>) {
         loop {
-            if let Some(act) = process.script.pop_front() {
+            // A busy neighbour keeps adding reads to the script, and others would wait for the lock meanwhile (seed 647).
+            if process.locked.is_empty()
+                && let Some(act) = process.script.pop_front()
+            {
                 return (act, None);
             }
             self.dirs.extend(process.home.pop());
