@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
+use std::time::Duration;
 
 /// The longest lease of a name: for this long, a kernel may answer from what it was told.
 const NAME_KNOWN_NS: u64 = 1_100_000_000;
@@ -21,6 +22,8 @@ const TELLS_KERNEL_NS: u64 = 1_000_000_000;
 
 /// A read for the kernel's pages waits for a copy of the file for 100 ms. One that took less had a copy.
 const NO_COPY_NS: u64 = 90_000_000;
+/// The spans before its end in which a killed mount may have lost its changes. The longest one outlasts a lease.
+const LAST_MOMENTS_MS: [u64; 6] = [30, 100, 300, 1_000, 2_000, 3_000];
 
 /// The facts that the judge needs besides the records, and that lie beside them.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,6 +45,7 @@ pub(super) struct Recording {
 pub(super) struct OutOfTouch {
     pub(super) mount: usize,
     pub(super) from: u64,
+    /// `u64::MAX` if the mount was killed.
     pub(super) to: u64,
 }
 
@@ -54,16 +58,19 @@ pub struct Judged {
     pub unknown: usize,
     /// Files and directories for which the search for an order was given up.
     pub undecided: u64,
+    /// The longest call that ended.
+    pub longest: Duration,
 }
 
 impl Display for Judged {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Judged { windows, calls, unknown, undecided } = self;
+        let Judged { windows, calls, unknown, undecided, longest } = self;
         write!(f, "{calls} recorded calls in {windows} windows are linearizable ")?;
-        write!(f, "({unknown} of unknown outcome, {undecided} searches given up)")
+        write!(f, "({unknown} of unknown outcome, {undecided} searches given up, the longest took {longest:.2?})")
     }
 }
 
+#[derive(Clone)]
 struct Call {
     mount: usize,
     mapped: bool,
@@ -122,13 +129,28 @@ fn judge_each(folder: &Path, about: &About, one: impl Fn(Vec<Call>) -> Result<u6
         judged.windows += 1;
         judged.calls += calls.len();
         judged.unknown += calls.iter().filter(|call| call.record.is_open()).count();
+        for Call { record, .. } in calls.iter().filter(|call| !call.record.is_open()) {
+            judged.longest = judged.longest.max(Duration::from_nanos(record.ended - record.began));
+        }
         judged.undecided += one(calls).map_err(|why| format!("window {window}: {why}"))?;
     }
     Ok(judged)
 }
 
 /// Judges the calls of one window. Returns the number of searches that were given up.
-fn judge_window(mut calls: Vec<Call>, out_of_touch: &[OutOfTouch]) -> Result<u64, String> {
+fn judge_window(calls: Vec<Call>, out_of_touch: &[OutOfTouch]) -> Result<u64, String> {
+    // Calls of unknown outcome make the search long and the judgement mild, so the shortest loss is tried first.
+    find_order(calls.clone(), out_of_touch).or_else(|why| {
+        let with_loss = |ms: &u64| {
+            let mut calls = calls.clone();
+            allow_losses_of_killed_mounts(&mut calls, out_of_touch, ms * 1_000_000);
+            find_order(calls, out_of_touch).ok()
+        };
+        LAST_MOMENTS_MS.iter().find_map(with_loss).ok_or(why)
+    })
+}
+
+fn find_order(mut calls: Vec<Call>, out_of_touch: &[OutOfTouch]) -> Result<u64, String> {
     allow_pages_without_a_copy(&mut calls);
     allow_pages_of_mounts_out_of_touch(&mut calls, out_of_touch);
     allow_names_that_change_here(&mut calls);
@@ -144,6 +166,17 @@ fn windows(folder: &Path, about: &About) -> BTreeSet<String> {
     let files = |program: usize| std::fs::read_dir(folder.join(program.to_string())).into_iter().flatten().flatten();
     let names = (0..about.programs.len()).flat_map(files).map(|file| file.file_name());
     names.filter_map(|name| name.into_string().ok()).collect()
+}
+
+/// Allows for "the mount fails: its last changes are lost". Its calls of the last `span_ns` have an unknown outcome, and
+/// so have its reads, which may show such changes. A change that another mount has seen still has to stay.
+fn allow_losses_of_killed_mounts(calls: &mut [Call], out_of_touch: &[OutOfTouch], span_ns: u64) {
+    for killed in out_of_touch.iter().filter(|time| time.to == u64::MAX) {
+        let is_late = |call: &&mut Call| call.record.ended > killed.from.saturating_sub(span_ns);
+        for Call { record, .. } in calls.iter_mut().filter(|call| call.mount == killed.mount).filter(is_late) {
+            (record.ended, record.saw) = (u64::MAX, Saw::Nothing);
+        }
+    }
 }
 
 /// Allows for "a file that other mounts change all the time". If an earlier read got no copy, a mapped read may show
@@ -360,6 +393,19 @@ mod tests {
         assert_eq!(judge_window(history(2), &[]), Ok(0));
         let why = judge_window(history(1), &[]).unwrap_err();
         assert!(why.contains("the content of inode 7 is not linearizable"), "{why}");
+    }
+
+    #[test]
+    fn a_killed_mount_may_lose_only_its_last_changes_that_no_other_mount_has_seen() {
+        let killed = |mount, at| [OutOfTouch { mount, from: at * SECOND, to: u64::MAX }];
+        let history =
+            |seer| vec![write(0, (1, 2), 1), write(0, (7, 8), 2), read(seer, (9, 10), 2), read(1, (20, 21), 1)];
+        assert_eq!(judge_window(history(0), &killed(0, 10)), Ok(0));
+        assert!(judge_window(history(1), &killed(0, 10)).is_err(), "another mount has seen it");
+        assert!(judge_window(history(0), &killed(0, 12)).is_err(), "long before the end");
+        assert!(judge_window(history(0), &killed(2, 10)).is_err(), "another mount was killed");
+        let stopped = [OutOfTouch { mount: 0, from: 10 * SECOND, to: 11 * SECOND }];
+        assert!(judge_window(history(0), &stopped).is_err(), "it was only stopped");
     }
 
     #[test]
