@@ -124,6 +124,8 @@ pub const WAITING_WRITES_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const SESSION_LEASE_MS: u64 = 10_000;
 /// The interval of a mount's keepalives (milliseconds): three chances within a lease, and a margin.
 pub const KEEPALIVE_MS: u64 = 2_000;
+/// The most unheard sessions that a leader names in a beat. The next leader gives the others a whole lease.
+pub const UNHEARD_MAX: usize = 1_024;
 /// The most bytes that one copy_file_range command copies.
 pub const COPY_MAX: u64 = 16 * 1024 * 1024;
 /// The free space that a disk must keep (bytes). With less, a node refuses commands that grow the file system, so that

@@ -8,6 +8,7 @@ use crate::session::{read_client, read_commands, wire_commands, wire_question, w
 use crate::types::services;
 use crate::v1::{self, to_peer};
 use crate::{FORMAT_OLDEST, FORMAT_VERSION};
+use baton_core::limits::UNHEARD_MAX;
 use baton_core::node::PARCEL_MAX;
 use baton_core::protocol::{Parcel, Roster, Seat, Speaks, ToPeer, TreeId, Walked, WhyOver};
 use baton_core::token::{self, Grant, Mode, Say};
@@ -198,6 +199,15 @@ impl TryFrom<v1::PeerFrame> for PeerFrame {
     }
 }
 
+fn wire_unheard(unheard: Vec<(SessionId, u64)>) -> Vec<to_peer::Unheard> {
+    unheard.into_iter().map(|(session, left_us)| to_peer::Unheard { session: session.into_wire(), left_us }).collect()
+}
+
+fn read_unheard(unheard: Vec<to_peer::Unheard>) -> Result<Vec<(SessionId, u64)>, BadMessage> {
+    at_most(unheard.len(), UNHEARD_MAX, "unheard")?;
+    unheard.into_iter().map(|one| Ok((need(one.session, "unheard.session")?, one.left_us))).collect()
+}
+
 impl From<ToPeer> for v1::ToPeer {
     fn from(message: ToPeer) -> Self {
         use to_peer::Is;
@@ -207,9 +217,12 @@ impl From<ToPeer> for v1::ToPeer {
                 let roster = roster.into_wire();
                 Is::Joining(to_peer::Joining { fresh, member, reply, last, incarnation, term, asked, roster })
             }
-            ToPeer::Beat { term, sent } => Is::Beat(to_peer::Clock { term, sent, ..to_peer::Clock::default() }),
+            ToPeer::Beat { term, sent, unheard } => {
+                let unheard = wire_unheard(unheard);
+                Is::Beat(to_peer::Clock { term, sent, unheard, ..to_peer::Clock::default() })
+            }
             ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up } => {
-                Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up })
+                Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up, unheard: Vec::new() })
             }
             ToPeer::Replicated { slice, instead_of, incarnation } => Is::Copied(to_peer::Copied {
                 slice: slice.into_wire(),
@@ -271,12 +284,13 @@ impl From<ToPeer> for v1::ToPeer {
                 Is::Replies(to_peer::Replies { replies: replies.into_iter().map(numbered).collect() })
             }
             ToPeer::Again(sessions) => Is::Again(to_peer::Again { sessions: sessions.into_wire() }),
-            ToPeer::Report { sessions, space, applied, walked, serves } => {
+            ToPeer::Report { sessions, unheard, space, applied, walked, serves } => {
                 let Walked { incarnation, began, lacks, fetching } = walked;
                 let Fetching { lacks: to_fetch, left_us: fetch_us, in_vain } = fetching;
                 let walked = Some(to_peer::Walked { incarnation, began, lacks, to_fetch, fetch_us, in_vain });
                 Is::Report(to_peer::Report {
                     sessions: sessions.into_wire(),
+                    unheard: wire_unheard(unheard),
                     space: space.into_wire(),
                     applied,
                     walked,
@@ -312,8 +326,10 @@ impl TryFrom<v1::ToPeer> for ToPeer {
                 let one = |s: to_peer::NodeSpace| Ok((need(s.node, "spaces.node")?, need(s.space, "spaces.space")?));
                 ToPeer::Spaces(spaces.into_iter().map(one).collect::<Result<_, BadMessage>>()?)
             }
-            Is::Beat(clock) => ToPeer::Beat { term: clock.term, sent: clock.sent },
-            Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up }) => {
+            Is::Beat(to_peer::Clock { term, sent, unheard, .. }) => {
+                ToPeer::Beat { term, sent, unheard: read_unheard(unheard)? }
+            }
+            Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up, .. }) => {
                 ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up }
             }
             Is::Commands(commands) => ToPeer::Commands(read_commands(commands)?),
@@ -370,6 +386,7 @@ impl TryFrom<v1::ToPeer> for ToPeer {
             Is::Again(again) => ToPeer::Again(need(again.sessions, "again.sessions")?),
             Is::Report(report) => ToPeer::Report {
                 sessions: need(report.sessions, "report.sessions")?,
+                unheard: read_unheard(report.unheard)?,
                 space: need(report.space, "report.space")?,
                 applied: report.applied,
                 walked: {

@@ -5,7 +5,7 @@ use super::consensus::{Consensus, LOG_BYTES_SOON, TICK_US};
 use super::date::Date;
 use super::io::{Conn, Now, Output};
 use super::outbox::Outbox;
-use super::reports::Reports;
+use super::reports::{Reports, Sessions};
 use super::state::{State, spoken_in_force};
 use crate::protocol::{ToPeer, all_spoken, newest_of};
 use crate::types::{Members, NodeId, Principal, Services, SessionId, Space};
@@ -158,8 +158,8 @@ impl Here {
         self.reports.members_are(self.consensus.members());
     }
 
-    /// Reports this node, and the mounts with these sessions, to the leader.
-    pub(super) fn report(&self, leader: NodeId, sessions: Vec<SessionId>, out: &mut Outbox) {
+    /// Reports this node and these sessions to the leader.
+    pub(super) fn report(&self, leader: NodeId, sessions: Sessions, out: &mut Outbox) {
         let me = (self.me(), self.consensus.config.seed, self.consensus.config.serves);
         self.reports.send(me, leader, sessions, self.applied(), out);
     }

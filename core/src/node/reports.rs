@@ -6,9 +6,12 @@ use crate::types::{Fetching, Members, NodeId, Services, SessionId, Space};
 use crate::upkeep::Walk;
 use std::collections::BTreeMap;
 
-const REPORT_US: u64 = 1_000_000;
+pub(super) const REPORT_US: u64 = 1_000_000;
 /// A report of a node's disk counts for this long; one comes every second.
 pub(super) const RECENT_US: u64 = 5_000_000;
+
+/// The sessions in a report: those that were heard from here, and the unheard ones of the last beat.
+pub(super) type Sessions = (Vec<SessionId>, Vec<(SessionId, u64)>);
 
 #[derive(Default)]
 pub(super) struct Reports {
@@ -41,13 +44,13 @@ impl Reports {
         &self,
         (me, incarnation, serves): (NodeId, u64, Services),
         leader: NodeId,
-        sessions: Vec<SessionId>,
+        (sessions, unheard): Sessions,
         applied: u64,
         out: &mut Outbox,
     ) {
         let space = self.reported_space(me).unwrap_or_default();
         let walked = Walked { incarnation, began: self.walk.began, lacks: self.walk.lacks, fetching: self.fetching };
-        out.send(leader, ToPeer::Report { sessions, space, applied, walked, serves });
+        out.send(leader, ToPeer::Report { sessions, unheard, space, applied, walked, serves });
     }
 
     pub(super) fn has_committed(&mut self, committed: u64) {

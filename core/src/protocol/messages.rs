@@ -97,6 +97,8 @@ pub enum ToPeer {
     Beat {
         term: u64,
         sent: u64,
+        /// The sessions that the leader has not heard from, each with the rest of its lease in microseconds.
+        unheard: Vec<(SessionId, u64)>,
     },
     /// To the leader: the sender follows it in this term, and elects nobody else for the length of a promise, counted
     /// from the arrival of the beat that was sent at `sent`.
@@ -202,6 +204,8 @@ pub enum ToPeer {
     /// last walk over all slices, and the services that the sender offers.
     Report {
         sessions: Vec<SessionId>,
+        /// The unheard sessions of the last beat, which may be that of an earlier leader.
+        unheard: Vec<(SessionId, u64)>,
         space: Space,
         applied: u64,
         walked: Walked,

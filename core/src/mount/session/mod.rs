@@ -179,6 +179,8 @@ impl Session {
     /// Notes that the node asked for everything again.
     pub(super) fn asked_again(&mut self, now: u64, out: &mut Vec<Output>) {
         self.again = true;
+        // There may be a new leader, which waits for a sign of life.
+        self.stream.last_alive = 0;
         self.send_again_if_asked(now, out);
     }
 

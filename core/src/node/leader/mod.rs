@@ -7,10 +7,11 @@
 //! ```text
 //!   commands --> turns --> propose --> the log
 //!                  ^
-//!                  +-- duties: orphans, reaping, members, drain, merging, regions, upgrades, sessions that are silent
+//!                  +-- duties: orphans, reaping, members, drain, merging, regions, upgrades, leases of sessions
 //! ```
 
 mod drain;
+mod leases;
 mod members;
 mod merging;
 mod orphans;
@@ -22,6 +23,7 @@ mod seats;
 mod turns;
 mod window;
 
+pub(super) use leases::Unheard;
 pub(super) use propose::{Refused, Taken};
 
 use super::consensus::BEAT_US;
@@ -30,12 +32,12 @@ use super::io::{Input, Output};
 use super::outbox::Outbox;
 use super::state::{Effect, Waste};
 use super::tree::Tree;
-use crate::limits::SESSION_LEASE_MS;
 use crate::meta::{Fault, Key, Op, Store};
 use crate::protocol::{Item, ToPeer, TreeId, Walked};
 use crate::session::Reply;
 use crate::types::{AccessChange, AccessOrder, Fetching, Ino, Members, NodeId, SessionId, SliceId, Stamper};
 use drain::Drain;
+use leases::Leases;
 use members::Changing;
 use merging::Merging;
 use orphans::Orphans;
@@ -61,8 +63,7 @@ pub(super) struct Leader {
     queued: BTreeMap<SessionId, Window>,
     /// The node through which each session's commands come. The sessions of this node's own mounts are not listed.
     routes: BTreeMap<SessionId, NodeId>,
-    /// When each session was last heard from.
-    heard: BTreeMap<SessionId, u64>,
+    leases: Leases,
     /// Nodes that must be told the commit index at once, and the replies that are sent after it.
     tells_commit: BTreeSet<NodeId>,
     late: Vec<(NodeId, (SessionId, u64, Reply))>,
@@ -81,8 +82,7 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    /// Begins this node's leadership. Only the last leader knew which sessions were alive, so this one gives each
-    /// session a whole lease to be heard from.
+    /// Begins this node's leadership.
     pub(super) fn new(here: &Here) -> Leader {
         let (term, since) = (here.consensus.term(), here.mono());
         Leader {
@@ -93,7 +93,7 @@ impl Leader {
             stamper: Stamper::default(),
             queued: BTreeMap::new(),
             routes: BTreeMap::new(),
-            heard: here.state.sessions().keys().map(|id| (*id, since)).collect(),
+            leases: Leases::new(here.state.sessions().keys().copied().collect(), since),
             tells_commit: BTreeSet::new(),
             late: Vec::new(),
             snapshots: BTreeMap::new(),
@@ -111,6 +111,16 @@ impl Leader {
 
     pub(super) fn term(&self) -> u64 {
         self.term
+    }
+
+    /// Takes over the sessions that an earlier leader has not heard from.
+    pub(super) fn take_over(&mut self, unheard: &[(SessionId, u64)], now: u64) {
+        self.leases.take_over(unheard, now);
+    }
+
+    /// Returns the sessions that were unheard at the last beat.
+    pub(super) fn unheard(&self) -> Unheard {
+        self.leases.unheard(self.last_beat)
     }
 
     pub(super) fn push(&mut self, item: Item) {
@@ -137,9 +147,9 @@ impl Leader {
     /// Sends the other nodes a beat, and the current tree.
     pub(super) fn send_beats(&mut self, tree: &Tree, here: &Here, out: &mut Outbox) {
         self.last_beat = here.mono();
-        let (term, sent) = (here.consensus.term(), here.mono());
+        let (term, sent, unheard) = (here.consensus.term(), here.mono(), self.unheard().left);
         for to in here.consensus.others() {
-            out.send(to, ToPeer::Beat { term, sent });
+            out.send(to, ToPeer::Beat { term, sent, unheard: unheard.clone() });
             if tree.id.number > 0 {
                 out.send(to, ToPeer::Tree { id: tree.id, seats: tree.seats.clone() });
             }
@@ -152,7 +162,7 @@ impl Leader {
         if here.mono() >= self.last_beat + BEAT_US {
             self.send_beats(tree, here, out);
         }
-        self.expire_sessions(here.mono());
+        self.leases.expire(here.mono()).into_iter().for_each(|session| self.queue.push(Item::EndSession(session)));
         self.seats.look(here);
         self.seats.are_due(tree, here)
     }
@@ -272,29 +282,20 @@ impl Leader {
         }
     }
 
-    fn expire_sessions(&mut self, now: u64) {
-        let deadline = now.saturating_sub(SESSION_LEASE_MS * 1000);
-        let over: Vec<SessionId> = self.heard.iter().filter(|(_, at)| **at < deadline).map(|(id, _)| *id).collect();
-        for id in over {
-            self.heard.insert(id, now); // tried again after another lease, if the entry gets lost
-            self.queue.push(Item::EndSession(id));
-        }
-    }
-
     pub(super) fn hears_from(&mut self, session: SessionId, now: u64) {
-        self.heard.insert(session, now);
+        self.leases.renew(session, now);
     }
 
     /// Extends all sessions' leases by the time for which this node was paused, because it could not hear from them.
     pub(super) fn slept(&mut self, for_us: u64, now: u64) {
-        self.heard.values_mut().for_each(|at| *at = now.min(*at + for_us));
+        self.leases.extend(for_us, now);
     }
 
     /// Records a node's report of the sessions that are connected to it, and of its last walk.
     pub(super) fn reported(&mut self, from: NodeId, sessions: &[SessionId], walked: Walked, here: &Here) {
         self.drain.heard(from, walked);
         for session in sessions.iter().filter(|session| here.state.sessions().contains_key(session)) {
-            self.heard.insert(*session, here.mono());
+            self.leases.renew(*session, here.mono());
             self.routes.insert(*session, from);
         }
     }
@@ -365,7 +366,7 @@ impl Leader {
             Effect::SessionEnded(session) => {
                 self.queued.remove(session);
                 self.routes.remove(session);
-                self.heard.remove(session);
+                self.leases.remove(*session);
                 self.orphans.session_ended(*session);
             }
             // A mount hears of its lock when its own node has applied the entry.

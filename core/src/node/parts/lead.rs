@@ -15,6 +15,7 @@ impl Parts {
 
     pub(in crate::node) fn start_leading(&mut self, here: &mut Here, out: &mut Outbox) {
         let mut leader = Leader::new(here);
+        leader.take_over(self.unheard.if_recent(here.mono()), here.mono());
         here.consensus.begin_to_lead();
         self.gate.close_until(here.consensus.copies_until(), out);
         self.gate.lay_tree(leader.lay_tree(0, here), here, out);
@@ -32,6 +33,7 @@ impl Parts {
     pub(in crate::node) fn stop_leading(&mut self, here: &mut Here, out: &mut Outbox) {
         let Some(leader) = self.leader.take() else { return };
         here.consensus.end_to_lead(leader.term(), here.mono(), out);
+        self.unheard = leader.unheard();
         out.free(leader);
         self.gate.leave_tree(out);
         here.state.write().remember_unlinked(false);
@@ -51,7 +53,10 @@ impl Parts {
     /// Reports this node and its mounts to the leader.
     pub(super) fn report(&mut self, here: &Here, out: &mut Outbox) {
         if let Some(leader) = here.consensus.other_leader() {
-            here.report(leader, self.mounts.heard(), out);
+            here.report(leader, (self.mounts.heard(), self.unheard.if_recent(here.mono()).to_vec()), out);
+        } else if here.leads() {
+            // The next leader would take these signs of life for new ones.
+            self.mounts.heard();
         }
     }
 

@@ -3,6 +3,7 @@
 use super::{Next, Parts};
 use crate::node::consensus::{Hello, Promised};
 use crate::node::here::Here;
+use crate::node::leader::Unheard;
 use crate::node::outbox::Outbox;
 use crate::protocol::{ToPeer, TreeId};
 use crate::session::ToMount;
@@ -25,8 +26,9 @@ impl Parts {
             ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster } => {
                 return Next::Greeted(from, Hello { fresh, member, reply, last, incarnation, term, asked, roster });
             }
-            ToPeer::Beat { term, sent } => {
+            ToPeer::Beat { term, sent, unheard } => {
                 if here.consensus.beat(from, term, sent, now, out) {
+                    self.unheard = Unheard { left: unheard, at: now };
                     here.consensus.settle_join(applied, out);
                 }
             }
@@ -82,8 +84,9 @@ impl Parts {
             }
             ToPeer::WhoHolds { round, inos } => self.mounts.ask_who_holds(round, &inos, out),
             ToPeer::Holds { round, session, inos } => self.session_holds(round, session, inos, here, out),
-            ToPeer::Report { sessions, space, applied, walked, serves } => {
+            ToPeer::Report { sessions, unheard, space, applied, walked, serves } => {
                 if let Some(leader) = &mut self.leader {
+                    leader.take_over(&unheard, now);
                     leader.reported(from, &sessions, walked, here);
                 }
                 here.has_space(from, space, out);

@@ -21,6 +21,63 @@ fn a_silent_session_ends() {
     assert!(cluster.mounts.iter().any(|(_, _, m)| *m == ToMount::Gone { session }), "{:?}", cluster.mounts);
 }
 
+impl Cluster {
+    /// Has the leader resign, and waits for the next one.
+    fn elects(&mut self) {
+        self.peers.get_mut(&self.leader()).unwrap().inbox.push(Input::StepDown);
+        self.settle();
+        while !self.peers.keys().any(|node| self.reads(*node)) {
+            self.pass(TICK_US);
+        }
+    }
+
+    fn has_a_session(&self) -> bool {
+        !self.machine(self.leader()).status().sessions.is_empty()
+    }
+}
+
+#[test]
+fn elections_do_not_keep_a_silent_session_alive() {
+    let mut cluster = Cluster::formed();
+    cluster.greet(cluster.leader());
+    for is_alive in [true, true, true, false] {
+        cluster.elects();
+        cluster.pass(3_000_000);
+        assert_eq!(cluster.has_a_session(), is_alive);
+    }
+}
+
+/// Returns a session that the leader has not heard from for almost a lease, and the node of its mount.
+fn almost_expired() -> (Cluster, NodeId) {
+    let mut cluster = Cluster::formed();
+    let node = cluster.leader();
+    cluster.greet(node);
+    cluster.elects();
+    cluster.pass(8_500_000);
+    (cluster, node)
+}
+
+#[test]
+fn the_next_leader_gives_a_whole_lease_to_a_session_that_came_back() {
+    let (mut cluster, node) = almost_expired();
+    cluster.mount_says(node, ToNode::Alive);
+    cluster.pass(1_200_000);
+    cluster.elects();
+    cluster.pass(9_000_000);
+    assert!(cluster.has_a_session());
+}
+
+#[test]
+fn a_new_leader_waits_for_the_report_of_a_session_that_has_almost_expired() {
+    let (mut cluster, node) = almost_expired();
+    cluster.pass(1_200_000);
+    cluster.elects();
+    cluster.pass(500_000);
+    cluster.mount_says(node, ToNode::Alive);
+    cluster.pass(9_000_000);
+    assert!(cluster.has_a_session());
+}
+
 #[test]
 fn a_pause_does_not_lengthen_the_lease_of_a_session_that_is_heard_after_it() {
     let mut cluster = Cluster::formed();

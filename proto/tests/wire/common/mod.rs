@@ -317,7 +317,7 @@ fn roster() -> impl Strategy<Value = Roster> {
 pub(crate) fn to_peer() -> impl Strategy<Value = ToPeer> {
     prop_oneof![
         6 => raft_message().prop_map(|message| ToPeer::Raft(Box::new(message))),
-        1 => any::<[u64; 2]>().prop_map(|[term, sent]| ToPeer::Beat { term, sent }),
+        1 => (any::<[u64; 2]>(), unheard()).prop_map(|([term, sent], unheard)| ToPeer::Beat { term, sent, unheard }),
         1 => (any::<[bool; 3]>(), any::<[u64; 4]>(), proptest::option::of(roster()))
             .prop_map(|([fresh, member, reply], [last, incarnation, term, asked], roster)| {
                 ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster }
@@ -362,11 +362,15 @@ fn why_over() -> impl Strategy<Value = WhyOver> {
     prop::sample::select(vec![WhyOver::Stopped, WhyOver::DiskHangs, WhyOver::Leaves, WhyOver::Cut])
 }
 
+fn unheard() -> impl Strategy<Value = Vec<(SessionId, u64)>> {
+    vec((session(), any::<u64>()), 0..3)
+}
+
 fn report() -> impl Strategy<Value = ToPeer> {
-    let all = (sessions(), space(), any::<[u64; 4]>(), fetching(), services());
-    all.prop_map(|(sessions, space, [applied, incarnation, began, lacks], fetching, serves)| {
+    let all = (sessions(), unheard(), space(), any::<[u64; 4]>(), fetching(), services());
+    all.prop_map(|(sessions, unheard, space, [applied, incarnation, began, lacks], fetching, serves)| {
         let walked = Walked { incarnation, began, lacks, fetching };
-        ToPeer::Report { sessions, space, applied, walked, serves }
+        ToPeer::Report { sessions, unheard, space, applied, walked, serves }
     })
 }
 

@@ -50,6 +50,28 @@ fn changes_outlast_all_nodes_and_an_unmount_waits_for_them() {
 }
 
 #[test]
+fn elections_do_not_keep_others_waiting_for_a_holder_that_died_with_the_leader() {
+    /// An election and a term, which is much shorter than a session's lease.
+    const TERM: Duration = Duration::from_secs(5);
+    let mut cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let _file = held_file(&cluster, &a, "file", OFlags::empty());
+    a.kill();
+    let (path, (tell, told)) = (b.path("file"), std::sync::mpsc::channel());
+    let found = (0..6).find_map(|election| {
+        let leader = cluster.leader();
+        cluster.kill(leader);
+        cluster.restart(leader);
+        if election == 0 {
+            let (path, tell) = (path.clone(), tell.clone());
+            std::thread::spawn(move || tell.send(fs::metadata(path)));
+        }
+        told.recv_timeout(TERM).ok()
+    });
+    found.expect("an answer within six terms").unwrap();
+}
+
+#[test]
 fn a_holder_whose_changes_are_synced_ends_without_nodes_and_reports_no_loss() {
     let mut cluster = Cluster::start();
     let mut a = mount(&cluster.addresses(), "fsync");
