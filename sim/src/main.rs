@@ -46,6 +46,9 @@ struct Args {
     /// In place of faults, let near and far programs compete for the same names
     #[arg(long, requires = "ahead")]
     rivals: bool,
+    /// In place of other faults, kill a mount, and then each leader
+    #[arg(long, conflicts_with = "rivals")]
+    elections: bool,
     /// Threads; every seed is run by one.
     #[arg(long, default_value_t = 1)]
     jobs: u64,
@@ -83,6 +86,7 @@ fn main() -> ExitCode {
     let plan = |seed| if args.ahead { plan(seed).working_ahead() } else { plan(seed) };
     let plan = |seed| if args.copies { plan(seed).copying() } else { plan(seed) };
     let plan = |seed| if args.rivals { plan(seed).with_rivals() } else { plan(seed) };
+    let plan = |seed| if args.elections { plan(seed).with_elections() } else { plan(seed) };
     std::panic::set_hook(Box::new(|_| {})); // a panic is reported as the seed's failure
     let began = Instant::now();
     let next = AtomicU64::new(first);
@@ -141,6 +145,7 @@ fn report_failure(verdict: &Verdict, args: &Args) {
         (args.copies, " --copies"),
         (args.walks, " --walks"),
         (args.rivals, " --rivals"),
+        (args.elections, " --elections"),
     ];
     let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     println!("replay: cargo sim --seed {} --size {}{planted}{flags} --trace\n", verdict.seed, args.size);

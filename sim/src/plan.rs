@@ -49,6 +49,8 @@ pub struct Plan {
     pub walks: bool,
     /// There are no faults. Programs at two distant sites run loops on the same names, and each call must end soon.
     pub rivals: bool,
+    /// The only faults are the deaths of one mount and of each leader.
+    pub elections: bool,
     /// Mounts work ahead, on a cluster whose version and disks allow it.
     pub ahead: bool,
     /// If they do, one act in this many leaves the home directory of its mount.
@@ -87,6 +89,7 @@ impl Plan {
             copies: false,
             walks: false,
             rivals: false,
+            elections: false,
             ahead: false,
             roams: [5, 25, 100][draw(11, 3) as usize],
             locks_at_home: false,
@@ -110,6 +113,11 @@ impl Plan {
     /// Returns this plan with programs that copy files. Mounts rely on the usual number of extents in one operation then.
     pub fn copying(self) -> Plan {
         Plan { copies: true, extents_at_once: EXTENTS_AT_ONCE, oldest_build: self.oldest_build.max(LAST - 1), ..self }
+    }
+
+    /// Returns this plan with three elections in place of other faults.
+    pub fn with_elections(self) -> Plan {
+        Plan { elections: true, faults_us: 35_000_000, ..self }
     }
 
     /// Returns this plan with rivals on the newest build.

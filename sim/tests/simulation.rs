@@ -120,6 +120,12 @@ fn each_call_gets_its_turn_beside_near_and_far_rivals() {
 }
 
 #[test]
+fn a_dead_mounts_session_ends_although_each_leader_dies_within_a_lease() {
+    let plans = (1..=4).map(|seed| Plan::new(seed, Size::Small).working_ahead().with_elections());
+    assert_has(&passes(plans), &["kill mount", "kill leader"]);
+}
+
+#[test]
 fn each_mistake_in_working_ahead_is_seen() {
     for planted in Planted::AHEAD {
         let plan = |seed| Plan { planted: Some(planted), ..Plan::new(seed, Size::Small).working_ahead() };

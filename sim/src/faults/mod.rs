@@ -1,6 +1,7 @@
 //! The faults: chosen by chance, and repaired after a while.
 
 mod cuts;
+mod elections;
 mod guests;
 
 use crate::mounts::Mount;
@@ -13,6 +14,9 @@ use baton_core::types::{Files, NodeId, Rule};
 use std::collections::BTreeSet;
 
 pub(crate) fn start(scene: &mut Scene) {
+    if scene.plan.elections {
+        return elections::start(scene);
+    }
     let first = scene.rng.range(500_000, 4_000_000);
     scene.after(first, Event::Fault(Fault::Strike));
     if scene.plan.guests {
@@ -39,13 +43,14 @@ pub(crate) fn happen(scene: &mut Scene, nodes: &mut Nodes, mounts: &mut [Mount],
                 mounts[mount].start(scene);
             }
         }
-        Fault::WhileAhead(_) if scene.calm => {}
+        Fault::WhileAhead(_) if scene.calm || scene.plan.elections => {}
         Fault::WhileAhead(mount) => match scene.rng.below(4) {
             0 => kill_a_mount(scene, &mut mounts[mount], mount),
             1 => mounts[mount].freeze(scene),
             2 => cuts::break_a_stream(scene, &mounts[mount]),
             _ => kill_for_a_while(scene, nodes, "kill leader", &nodes.leaders()),
         },
+        Fault::Depose(dead) => elections::depose(scene, nodes, mounts, dead),
         Fault::Access => guests::next_step(scene, nodes, mounts),
         Fault::GivesUp(guest) => guests::gives_up(scene, mounts, guest),
         Fault::Mend => scene.net.heal(),

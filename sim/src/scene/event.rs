@@ -3,7 +3,7 @@
 use baton_core::mount::{CallId, Done, Forget, SliceFault, SlicePart, Valid};
 use baton_core::protocol::ToPeer;
 use baton_core::session::{ToMount, ToNode};
-use baton_core::types::{Errno, GuestId, Ino, NodeId, SliceId};
+use baton_core::types::{Errno, GuestId, Ino, NodeId, SessionId, SliceId};
 use baton_core::upkeep::{MergeOrder, Merged, Replication};
 use baton_core::view::Changes;
 use bytes::Bytes;
@@ -94,6 +94,8 @@ pub(crate) enum Fault {
     RestartMount(usize),
     /// Strikes a mount that has just made a change ahead.
     WhileAhead(usize),
+    /// The next leader dies, while this session of a dead mount has to end.
+    Depose(Option<SessionId>),
     /// All cuts are repaired.
     Mend,
     /// The network works normally again.
