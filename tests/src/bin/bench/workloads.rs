@@ -206,6 +206,8 @@ fn at_once(programs: usize, run: impl Fn(usize) -> io::Result<Option<Measured>> 
 /// Two mounts append to one file at once: every line must be there, each mount's in its order.
 fn append2(p: &Place, s: Sizes) -> io::Result<Option<Measured>> {
     let n = s.n / 4;
+    // MooseFS may answer EEXIST if two mounts create the file at once.
+    append(&p.dir.join("log2"), "")?;
     let measured = at_once(2, |me| each(n, |i| append(&p.in_turn(me).join("log2"), &format!("{me} {i}\n"))))?;
     let (lost, bad) = judge_lines(&fs::read(p.dir.join("log2"))?, n as u64);
     Ok(Some(Measured { faults: vec![("lost", lost), ("bad", bad)], ..measured }))
