@@ -144,7 +144,8 @@ fn judge_window(calls: Vec<Call>, out_of_touch: &[OutOfTouch]) -> Result<u64, St
         let with_loss = |ms: &u64| {
             let mut calls = calls.clone();
             allow_losses_of_killed_mounts(&mut calls, out_of_touch, ms * 1_000_000);
-            find_order(calls, out_of_touch).ok()
+            // A search that was given up does not refute the objection.
+            find_order(calls, out_of_touch).ok().filter(|undecided| *undecided == 0)
         };
         LAST_MOMENTS_MS.iter().find_map(with_loss).ok_or(why)
     })
