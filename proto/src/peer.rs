@@ -10,7 +10,7 @@ use crate::v1::{self, to_peer};
 use crate::{FORMAT_OLDEST, FORMAT_VERSION};
 use baton_core::limits::UNHEARD_MAX;
 use baton_core::node::PARCEL_MAX;
-use baton_core::protocol::{Parcel, Roster, Seat, Speaks, ToPeer, TreeId, Walked, WhyOver};
+use baton_core::protocol::{Parcel, Roster, Seat, Speaks, ToPeer, TreeId, Unheard, Walked, WhyOver};
 use baton_core::token::{self, Grant, Mode, Say};
 use baton_core::types::{ClusterId, Fetching, NodeId, SessionId, Space};
 use std::collections::BTreeMap;
@@ -199,13 +199,15 @@ impl TryFrom<v1::PeerFrame> for PeerFrame {
     }
 }
 
-fn wire_unheard(unheard: Vec<(SessionId, u64)>) -> Vec<to_peer::Unheard> {
-    unheard.into_iter().map(|(session, left_us)| to_peer::Unheard { session: session.into_wire(), left_us }).collect()
+fn wire_beat(Unheard { term, sent, left_us }: Unheard) -> to_peer::Clock {
+    let one = |(session, left_us): (SessionId, u64)| to_peer::Unheard { session: session.into_wire(), left_us };
+    to_peer::Clock { term, sent, unheard: left_us.into_iter().map(one).collect(), ..to_peer::Clock::default() }
 }
 
-fn read_unheard(unheard: Vec<to_peer::Unheard>) -> Result<Vec<(SessionId, u64)>, BadMessage> {
+fn read_beat(to_peer::Clock { term, sent, unheard, .. }: to_peer::Clock) -> Result<Unheard, BadMessage> {
     at_most(unheard.len(), UNHEARD_MAX, "unheard")?;
-    unheard.into_iter().map(|one| Ok((need(one.session, "unheard.session")?, one.left_us))).collect()
+    let one = |one: to_peer::Unheard| Ok((need(one.session, "unheard.session")?, one.left_us));
+    Ok(Unheard { term, sent, left_us: unheard.into_iter().map(one).collect::<Result<_, BadMessage>>()? })
 }
 
 impl From<ToPeer> for v1::ToPeer {
@@ -217,10 +219,7 @@ impl From<ToPeer> for v1::ToPeer {
                 let roster = roster.into_wire();
                 Is::Joining(to_peer::Joining { fresh, member, reply, last, incarnation, term, asked, roster })
             }
-            ToPeer::Beat { term, sent, unheard } => {
-                let unheard = wire_unheard(unheard);
-                Is::Beat(to_peer::Clock { term, sent, unheard, ..to_peer::Clock::default() })
-            }
+            ToPeer::Beat { term, sent, unheard } => Is::Beat(wire_beat(Unheard { term, sent, left_us: unheard })),
             ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up } => {
                 Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up, unheard: Vec::new() })
             }
@@ -290,7 +289,7 @@ impl From<ToPeer> for v1::ToPeer {
                 let walked = Some(to_peer::Walked { incarnation, began, lacks, to_fetch, fetch_us, in_vain });
                 Is::Report(to_peer::Report {
                     sessions: sessions.into_wire(),
-                    unheard: wire_unheard(unheard),
+                    last_beat: Some(wire_beat(unheard)),
                     space: space.into_wire(),
                     applied,
                     walked,
@@ -326,8 +325,9 @@ impl TryFrom<v1::ToPeer> for ToPeer {
                 let one = |s: to_peer::NodeSpace| Ok((need(s.node, "spaces.node")?, need(s.space, "spaces.space")?));
                 ToPeer::Spaces(spaces.into_iter().map(one).collect::<Result<_, BadMessage>>()?)
             }
-            Is::Beat(to_peer::Clock { term, sent, unheard, .. }) => {
-                ToPeer::Beat { term, sent, unheard: read_unheard(unheard)? }
+            Is::Beat(clock) => {
+                let Unheard { term, sent, left_us } = read_beat(clock)?;
+                ToPeer::Beat { term, sent, unheard: left_us }
             }
             Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up, .. }) => {
                 ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up }
@@ -386,7 +386,7 @@ impl TryFrom<v1::ToPeer> for ToPeer {
             Is::Again(again) => ToPeer::Again(need(again.sessions, "again.sessions")?),
             Is::Report(report) => ToPeer::Report {
                 sessions: need(report.sessions, "report.sessions")?,
-                unheard: read_unheard(report.unheard)?,
+                unheard: read_beat(report.last_beat.unwrap_or_default())?,
                 space: need(report.space, "report.space")?,
                 applied: report.applied,
                 walked: {

@@ -5,9 +5,9 @@ use super::consensus::{Consensus, LOG_BYTES_SOON, TICK_US};
 use super::date::Date;
 use super::io::{Conn, Now, Output};
 use super::outbox::Outbox;
-use super::reports::{Reports, Sessions};
+use super::reports::Reports;
 use super::state::{State, spoken_in_force};
-use crate::protocol::{ToPeer, all_spoken, newest_of};
+use crate::protocol::{ToPeer, Unheard, all_spoken, newest_of};
 use crate::types::{Members, NodeId, Principal, Services, SessionId, Space};
 use crate::view::listed;
 use std::collections::BTreeMap;
@@ -158,10 +158,10 @@ impl Here {
         self.reports.members_are(self.consensus.members());
     }
 
-    /// Reports this node and these sessions to the leader.
-    pub(super) fn report(&self, leader: NodeId, sessions: Sessions, out: &mut Outbox) {
+    /// Reports this node, and the mounts with these sessions, to the leader.
+    pub(super) fn report(&self, leader: NodeId, sessions: Vec<SessionId>, unheard: Unheard, out: &mut Outbox) {
         let me = (self.me(), self.consensus.config.seed, self.consensus.config.serves);
-        self.reports.send(me, leader, sessions, self.applied(), out);
+        self.reports.send(me, leader, sessions, unheard, self.applied(), out);
     }
 
     /// Returns the services that a node offers by its own account, if this node leads and has heard of them.

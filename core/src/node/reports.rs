@@ -1,7 +1,7 @@
 //! The nodes' reports about themselves, every second: the space on their disks, and their work on file data.
 
 use super::outbox::Outbox;
-use crate::protocol::{ToPeer, Walked};
+use crate::protocol::{ToPeer, Unheard, Walked};
 use crate::types::{Fetching, Members, NodeId, Services, SessionId, Space};
 use crate::upkeep::Walk;
 use std::collections::BTreeMap;
@@ -9,9 +9,6 @@ use std::collections::BTreeMap;
 pub(super) const REPORT_US: u64 = 1_000_000;
 /// A report of a node's disk counts for this long; one comes every second.
 pub(super) const RECENT_US: u64 = 5_000_000;
-
-/// The sessions in a report: those that were heard from here, and the unheard ones of the last beat.
-pub(super) type Sessions = (Vec<SessionId>, Vec<(SessionId, u64)>);
 
 #[derive(Default)]
 pub(super) struct Reports {
@@ -44,7 +41,8 @@ impl Reports {
         &self,
         (me, incarnation, serves): (NodeId, u64, Services),
         leader: NodeId,
-        (sessions, unheard): Sessions,
+        sessions: Vec<SessionId>,
+        unheard: Unheard,
         applied: u64,
         out: &mut Outbox,
     ) {

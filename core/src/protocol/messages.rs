@@ -55,6 +55,14 @@ pub struct Walked {
     pub fetching: Fetching,
 }
 
+/// The sessions that a leader had not heard from at one of its beats, each with the rest of its lease.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unheard {
+    pub term: u64,
+    pub sent: u64,
+    pub left_us: BTreeMap<SessionId, u64>,
+}
+
 /// The numbers in a committed list of nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Roster {
@@ -98,7 +106,7 @@ pub enum ToPeer {
         term: u64,
         sent: u64,
         /// The sessions that the leader has not heard from, each with the rest of its lease in microseconds.
-        unheard: Vec<(SessionId, u64)>,
+        unheard: BTreeMap<SessionId, u64>,
     },
     /// To the leader: the sender follows it in this term, and elects nobody else for the length of a promise, counted
     /// from the arrival of the beat that was sent at `sent`.
@@ -205,7 +213,7 @@ pub enum ToPeer {
     Report {
         sessions: Vec<SessionId>,
         /// The unheard sessions of the last beat, which may be that of an earlier leader.
-        unheard: Vec<(SessionId, u64)>,
+        unheard: Unheard,
         space: Space,
         applied: u64,
         walked: Walked,

@@ -8,7 +8,7 @@ mod messages;
 mod version;
 
 pub use batch::{Batch, Item};
-pub use messages::{Parcel, Roster, Seat, ToPeer, TreeId, Walked, WhyOver};
+pub use messages::{Parcel, Roster, Seat, ToPeer, TreeId, Unheard, Walked, WhyOver};
 pub use version::{
     COMPARES_ALL_KEYS, DELEGATES, KNOWS_GUESTS, LIMITS_BYTES, NEWEST, Speaks, Unspoken, Written, all_spoken,
     decode_batch, encode_batch,

@@ -16,7 +16,9 @@ pub(super) fn start(scene: &mut Scene) {
 /// Kills the leader, and a mount if none is `dead` yet. Checks that mount's session after the last term.
 pub(super) fn depose(scene: &mut Scene, nodes: &mut Nodes, mounts: &mut [Mount], mut dead: Option<SessionId>) {
     if scene.now + EVERY_US >= scene.plan.faults_us {
-        if let Some(session) = dead.filter(|_| !nodes.is_over(dead)) {
+        if let Some(session) = dead
+            && !nodes.is_over(dead)
+        {
             scene.fail(format!("elections keep session {session} of a dead mount alive"));
         }
         return;

@@ -23,7 +23,7 @@ mod seats;
 mod turns;
 mod window;
 
-pub(super) use leases::Unheard;
+pub(super) use leases::LastBeat;
 pub(super) use propose::{Refused, Taken};
 
 use super::consensus::BEAT_US;
@@ -33,7 +33,7 @@ use super::outbox::Outbox;
 use super::state::{Effect, Waste};
 use super::tree::Tree;
 use crate::meta::{Fault, Key, Op, Store};
-use crate::protocol::{Item, ToPeer, TreeId, Walked};
+use crate::protocol::{Item, ToPeer, TreeId, Unheard, Walked};
 use crate::session::Reply;
 use crate::types::{AccessChange, AccessOrder, Fetching, Ino, Members, NodeId, SessionId, SliceId, Stamper};
 use drain::Drain;
@@ -93,7 +93,7 @@ impl Leader {
             stamper: Stamper::default(),
             queued: BTreeMap::new(),
             routes: BTreeMap::new(),
-            leases: Leases::new(here.state.sessions().keys().copied().collect(), since),
+            leases: Leases::new(term, here.state.sessions().keys().copied().collect(), since),
             tells_commit: BTreeSet::new(),
             late: Vec::new(),
             snapshots: BTreeMap::new(),
@@ -114,13 +114,12 @@ impl Leader {
     }
 
     /// Takes over the sessions that an earlier leader has not heard from.
-    pub(super) fn take_over(&mut self, unheard: &[(SessionId, u64)], now: u64) {
+    pub(super) fn take_over(&mut self, unheard: &Unheard, now: u64) {
         self.leases.take_over(unheard, now);
     }
 
-    /// Returns the sessions that were unheard at the last beat.
-    pub(super) fn unheard(&self) -> Unheard {
-        self.leases.unheard(self.last_beat)
+    pub(super) fn last_beat(&self) -> LastBeat {
+        LastBeat { unheard: self.leases.unheard(self.last_beat), at: self.last_beat }
     }
 
     pub(super) fn push(&mut self, item: Item) {
@@ -147,7 +146,8 @@ impl Leader {
     /// Sends the other nodes a beat, and the current tree.
     pub(super) fn send_beats(&mut self, tree: &Tree, here: &Here, out: &mut Outbox) {
         self.last_beat = here.mono();
-        let (term, sent, unheard) = (here.consensus.term(), here.mono(), self.unheard().left);
+        let (term, sent) = (here.consensus.term(), here.mono());
+        let unheard = self.leases.unheard(sent).left_us;
         for to in here.consensus.others() {
             out.send(to, ToPeer::Beat { term, sent, unheard: unheard.clone() });
             if tree.id.number > 0 {

@@ -64,7 +64,7 @@ impl Mounts {
     }
 
     /// Returns the sessions that were heard from since the last call.
-    pub(super) fn heard(&mut self) -> Vec<SessionId> {
+    pub(super) fn take_heard(&mut self) -> Vec<SessionId> {
         let mut sessions = Vec::new();
         for attached in self.conns.values_mut() {
             if let Attached::Open { session, heard: heard @ true, .. } = attached {

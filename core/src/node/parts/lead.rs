@@ -15,7 +15,7 @@ impl Parts {
 
     pub(in crate::node) fn start_leading(&mut self, here: &mut Here, out: &mut Outbox) {
         let mut leader = Leader::new(here);
-        leader.take_over(self.unheard.if_recent(here.mono()), here.mono());
+        leader.take_over(&self.last_beat.if_recent(here.mono()), here.mono());
         here.consensus.begin_to_lead();
         self.gate.close_until(here.consensus.copies_until(), out);
         self.gate.lay_tree(leader.lay_tree(0, here), here, out);
@@ -33,7 +33,7 @@ impl Parts {
     pub(in crate::node) fn stop_leading(&mut self, here: &mut Here, out: &mut Outbox) {
         let Some(leader) = self.leader.take() else { return };
         here.consensus.end_to_lead(leader.term(), here.mono(), out);
-        self.unheard = leader.unheard();
+        self.last_beat = leader.last_beat();
         out.free(leader);
         self.gate.leave_tree(out);
         here.state.write().remember_unlinked(false);
@@ -50,13 +50,12 @@ impl Parts {
         }
     }
 
-    /// Reports this node and its mounts to the leader.
+    /// Reports this node and its mounts to the leader, which may be this node.
     pub(super) fn report(&mut self, here: &Here, out: &mut Outbox) {
         if let Some(leader) = here.consensus.other_leader() {
-            here.report(leader, (self.mounts.heard(), self.unheard.if_recent(here.mono()).to_vec()), out);
-        } else if here.leads() {
-            // The next leader would take these signs of life for new ones.
-            self.mounts.heard();
+            here.report(leader, self.mounts.take_heard(), self.last_beat.if_recent(here.mono()), out);
+        } else if let Some(leader) = &mut self.leader {
+            self.mounts.take_heard().into_iter().for_each(|session| leader.hears_from(session, here.mono()));
         }
     }
 

@@ -20,7 +20,7 @@ use super::consensus::Hello;
 use super::gate::Gate;
 use super::here::Here;
 use super::io::Input;
-use super::leader::{Leader, Unheard};
+use super::leader::{LastBeat, Leader};
 use super::mounts::Mounts;
 use super::outbox::Outbox;
 use crate::protocol::{Item, ToPeer, WhyOver};
@@ -30,8 +30,7 @@ pub(super) struct Parts {
     pub(super) gate: Gate,
     pub(super) mounts: Mounts,
     pub(super) leader: Option<Leader>,
-    /// The unheard sessions of the last beat, for the next leader.
-    unheard: Unheard,
+    last_beat: LastBeat,
 }
 
 /// A step of the machine.
@@ -48,7 +47,7 @@ pub(super) enum Next {
 
 impl Parts {
     pub(super) fn new(seed: u64) -> Parts {
-        Parts { gate: Gate::new(seed), mounts: Mounts::default(), leader: None, unheard: Unheard::default() }
+        Parts { gate: Gate::new(seed), mounts: Mounts::default(), leader: None, last_beat: LastBeat::default() }
     }
 
     /// Brings an input to the part that it concerns. Returns the step that has to follow.

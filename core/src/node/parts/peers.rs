@@ -3,9 +3,9 @@
 use super::{Next, Parts};
 use crate::node::consensus::{Hello, Promised};
 use crate::node::here::Here;
-use crate::node::leader::Unheard;
+use crate::node::leader::LastBeat;
 use crate::node::outbox::Outbox;
-use crate::protocol::{ToPeer, TreeId};
+use crate::protocol::{ToPeer, TreeId, Unheard};
 use crate::session::ToMount;
 use crate::types::{AccessOrder, NodeId};
 
@@ -28,7 +28,7 @@ impl Parts {
             }
             ToPeer::Beat { term, sent, unheard } => {
                 if here.consensus.beat(from, term, sent, now, out) {
-                    self.unheard = Unheard { left: unheard, at: now };
+                    self.last_beat = LastBeat { unheard: Unheard { term, sent, left_us: unheard }, at: now };
                     here.consensus.settle_join(applied, out);
                 }
             }

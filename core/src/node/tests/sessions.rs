@@ -40,6 +40,7 @@ impl Cluster {
 fn elections_do_not_keep_a_silent_session_alive() {
     let mut cluster = Cluster::formed();
     cluster.greet(cluster.leader());
+    cluster.pass(1_000_000);
     for is_alive in [true, true, true, false] {
         cluster.elects();
         cluster.pass(3_000_000);
@@ -52,6 +53,7 @@ fn almost_expired() -> (Cluster, NodeId) {
     let mut cluster = Cluster::formed();
     let node = cluster.leader();
     cluster.greet(node);
+    cluster.pass(1_000_000);
     cluster.elects();
     cluster.pass(8_500_000);
     (cluster, node)
@@ -75,6 +77,18 @@ fn a_new_leader_waits_for_the_report_of_a_session_that_has_almost_expired() {
     cluster.pass(500_000);
     cluster.mount_says(node, ToNode::Alive);
     cluster.pass(9_000_000);
+    assert!(cluster.has_a_session());
+}
+
+#[test]
+fn any_message_of_a_mount_at_the_leader_is_a_sign_of_life() {
+    let mut cluster = Cluster::formed();
+    let leader = cluster.leader();
+    cluster.greet(leader);
+    for _ in 0..7 {
+        cluster.mount_says(leader, ToNode::Empty);
+        cluster.pass(2_000_000);
+    }
     assert!(cluster.has_a_session());
 }
 

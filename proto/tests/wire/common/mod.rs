@@ -10,7 +10,7 @@ use baton_core::meta::locks::InTheWay;
 use baton_core::meta::{
     Answer, DirEntry, Entry, Fact, Inode, Key, Layout, Piece, PieceSource, Record, StatFs, Terms, Value,
 };
-use baton_core::protocol::{Parcel, Roster, Seat, ToPeer, TreeId, Walked, WhyOver};
+use baton_core::protocol::{Parcel, Roster, Seat, ToPeer, TreeId, Unheard, Walked, WhyOver};
 use baton_core::session::{Command, Reply, ToMount, ToNode};
 use baton_core::token::{self, Grant, Mode, Say};
 use baton_core::types::Space;
@@ -317,7 +317,7 @@ fn roster() -> impl Strategy<Value = Roster> {
 pub(crate) fn to_peer() -> impl Strategy<Value = ToPeer> {
     prop_oneof![
         6 => raft_message().prop_map(|message| ToPeer::Raft(Box::new(message))),
-        1 => (any::<[u64; 2]>(), unheard()).prop_map(|([term, sent], unheard)| ToPeer::Beat { term, sent, unheard }),
+        1 => unheard().prop_map(|Unheard { term, sent, left_us }| ToPeer::Beat { term, sent, unheard: left_us }),
         1 => (any::<[bool; 3]>(), any::<[u64; 4]>(), proptest::option::of(roster()))
             .prop_map(|([fresh, member, reply], [last, incarnation, term, asked], roster)| {
                 ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster }
@@ -362,8 +362,9 @@ fn why_over() -> impl Strategy<Value = WhyOver> {
     prop::sample::select(vec![WhyOver::Stopped, WhyOver::DiskHangs, WhyOver::Leaves, WhyOver::Cut])
 }
 
-fn unheard() -> impl Strategy<Value = Vec<(SessionId, u64)>> {
-    vec((session(), any::<u64>()), 0..3)
+fn unheard() -> impl Strategy<Value = Unheard> {
+    let left_us = prop::collection::btree_map(session(), any::<u64>(), 0..3);
+    (any::<[u64; 2]>(), left_us).prop_map(|([term, sent], left_us)| Unheard { term, sent, left_us })
 }
 
 fn report() -> impl Strategy<Value = ToPeer> {
