@@ -169,8 +169,9 @@ fn windows(folder: &Path, about: &About) -> BTreeSet<String> {
     names.filter_map(|name| name.into_string().ok()).collect()
 }
 
-/// Allows for "the mount fails: its last changes are lost". Its calls of the last `span_ns` have an unknown outcome, and
-/// so have its reads, which may show such changes. A change that another mount has seen still has to stay.
+/// Allows for "the mount fails: its last changes are lost". Its calls of the last `span_ns` have an unknown outcome,
+/// even the reads, which may show such changes. A change that another mount has seen still has to stay. The records
+/// have no syncs, and the order of the losses is not checked here: `semantics/losses.rs` checks both.
 fn allow_losses_of_killed_mounts(calls: &mut [Call], out_of_touch: &[OutOfTouch], span_ns: u64) {
     for killed in out_of_touch.iter().filter(|time| time.to == u64::MAX) {
         let is_late = |call: &&mut Call| call.record.ended > killed.from.saturating_sub(span_ns);
