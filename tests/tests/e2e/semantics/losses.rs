@@ -64,7 +64,7 @@ fn elections_do_not_keep_others_waiting_for_a_holder_that_died_with_the_leader()
         cluster.restart(leader);
         if election == 0 {
             let (path, tell) = (path.clone(), tell.clone());
-            std::thread::spawn(move || tell.send(fs::metadata(path)));
+            std::thread::spawn(move || _ = tell.send(fs::metadata(path)));
         }
         told.recv_timeout(TERM).ok()
     });
