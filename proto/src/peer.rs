@@ -219,7 +219,7 @@ impl From<ToPeer> for v1::ToPeer {
                 let roster = roster.into_wire();
                 Is::Joining(to_peer::Joining { fresh, member, reply, last, incarnation, term, asked, roster })
             }
-            ToPeer::Beat { term, sent, unheard } => Is::Beat(wire_beat(Unheard { term, sent, left_us: unheard })),
+            ToPeer::Beat(beat) => Is::Beat(wire_beat(beat)),
             ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up } => {
                 Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up, unheard: Vec::new() })
             }
@@ -325,10 +325,7 @@ impl TryFrom<v1::ToPeer> for ToPeer {
                 let one = |s: to_peer::NodeSpace| Ok((need(s.node, "spaces.node")?, need(s.space, "spaces.space")?));
                 ToPeer::Spaces(spaces.into_iter().map(one).collect::<Result<_, BadMessage>>()?)
             }
-            Is::Beat(clock) => {
-                let Unheard { term, sent, left_us } = read_beat(clock)?;
-                ToPeer::Beat { term, sent, unheard: left_us }
-            }
+            Is::Beat(clock) => ToPeer::Beat(read_beat(clock)?),
             Is::Promise(to_peer::Clock { term, sent, incarnation, hangs, speaks, catches_up, .. }) => {
                 ToPeer::Promise { term, sent, incarnation, hangs, speaks, catches_up }
             }

@@ -101,13 +101,8 @@ pub enum ToPeer {
         /// In a reply, the nodes in the sender's state.
         roster: Option<Roster>,
     },
-    /// To the followers, with every heartbeat: the leader's clock when it was sent.
-    Beat {
-        term: u64,
-        sent: u64,
-        /// The sessions that the leader has not heard from, each with the rest of its lease in microseconds.
-        unheard: BTreeMap<SessionId, u64>,
-    },
+    /// To the followers, with every heartbeat: the leader's clock when it was sent, and the silent sessions.
+    Beat(Unheard),
     /// To the leader: the sender follows it in this term, and elects nobody else for the length of a promise, counted
     /// from the arrival of the beat that was sent at `sent`.
     Promise {
@@ -243,7 +238,7 @@ impl ToPeer {
     /// Whether a node accepts this message even from a node that is not on its list. This holds only for Raft's
     /// messages and those that belong to them.
     pub(crate) fn is_for_anybody(&self) -> bool {
-        matches!(self, ToPeer::Raft(_) | ToPeer::Hello { .. } | ToPeer::Beat { .. } | ToPeer::LeadOver { .. })
+        matches!(self, ToPeer::Raft(_) | ToPeer::Hello { .. } | ToPeer::Beat(_) | ToPeer::LeadOver { .. })
     }
 
     /// Returns the approximate size of the message in bytes.

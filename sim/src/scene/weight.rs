@@ -53,7 +53,7 @@ fn weigh_to_peer(message: &ToPeer) -> u64 {
             (2, u64::from(*fresh) + 2 * u64::from(*member) + 4 * u64::from(*reply) + 8 * last)
         }
         ToPeer::Reclaim { session, inos } => (40, session.0 ^ (inos.len() as u64) << 32),
-        ToPeer::Beat { term, sent, .. } => (3, term ^ sent << 8),
+        ToPeer::Beat(beat) => (3, beat.term ^ beat.sent << 8),
         ToPeer::Promise { term, sent, .. } => (4, term ^ sent << 8),
         ToPeer::Commands(commands) => (5, commands.iter().map(|c| c.number ^ c.session.0 << 32).sum::<u64>()),
         ToPeer::Admitted { tree, commands } => {

@@ -146,10 +146,9 @@ impl Leader {
     /// Sends the other nodes a beat, and the current tree.
     pub(super) fn send_beats(&mut self, tree: &Tree, here: &Here, out: &mut Outbox) {
         self.last_beat = here.mono();
-        let (term, sent) = (here.consensus.term(), here.mono());
-        let unheard = self.leases.unheard(sent).left_us;
+        let beat = self.leases.unheard(self.last_beat);
         for to in here.consensus.others() {
-            out.send(to, ToPeer::Beat { term, sent, unheard: unheard.clone() });
+            out.send(to, ToPeer::Beat(beat.clone()));
             if tree.id.number > 0 {
                 out.send(to, ToPeer::Tree { id: tree.id, seats: tree.seats.clone() });
             }

@@ -5,7 +5,7 @@ use crate::node::consensus::{Hello, Promised};
 use crate::node::here::Here;
 use crate::node::leader::LastBeat;
 use crate::node::outbox::Outbox;
-use crate::protocol::{ToPeer, TreeId, Unheard};
+use crate::protocol::{ToPeer, TreeId};
 use crate::session::ToMount;
 use crate::types::{AccessOrder, NodeId};
 
@@ -26,9 +26,9 @@ impl Parts {
             ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster } => {
                 return Next::Greeted(from, Hello { fresh, member, reply, last, incarnation, term, asked, roster });
             }
-            ToPeer::Beat { term, sent, unheard } => {
-                if here.consensus.beat(from, term, sent, now, out) {
-                    self.last_beat = LastBeat { unheard: Unheard { term, sent, left_us: unheard }, at: now };
+            ToPeer::Beat(unheard) => {
+                if here.consensus.beat(from, unheard.term, unheard.sent, now, out) {
+                    self.last_beat = LastBeat { unheard, at: now };
                     here.consensus.settle_join(applied, out);
                 }
             }

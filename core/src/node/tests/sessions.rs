@@ -114,7 +114,7 @@ fn a_node_that_lags_declares_no_live_session_over() {
     cluster.mounts.clear();
     cluster.mount_says(behind, ToNode::Hello { session: Some(session), client: String::new(), nonce: 4, link: 1 });
     let beats = |(from, to, m): &(NodeId, NodeId, ToPeer)| {
-        (*from == leader && *to == behind && matches!(m, ToPeer::Beat { .. })).then(|| m.clone())
+        (*from == leader && *to == behind && matches!(m, ToPeer::Beat(_))).then(|| m.clone())
     };
     let late = cluster.sent.iter().find_map(beats).expect("a beat");
     cluster.peers.get_mut(&behind).unwrap().inbox.push(Input::Peer { from: leader, message: late });

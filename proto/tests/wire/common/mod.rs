@@ -317,7 +317,7 @@ fn roster() -> impl Strategy<Value = Roster> {
 pub(crate) fn to_peer() -> impl Strategy<Value = ToPeer> {
     prop_oneof![
         6 => raft_message().prop_map(|message| ToPeer::Raft(Box::new(message))),
-        1 => unheard().prop_map(|Unheard { term, sent, left_us }| ToPeer::Beat { term, sent, unheard: left_us }),
+        1 => unheard().prop_map(ToPeer::Beat),
         1 => (any::<[bool; 3]>(), any::<[u64; 4]>(), proptest::option::of(roster()))
             .prop_map(|([fresh, member, reply], [last, incarnation, term, asked], roster)| {
                 ToPeer::Hello { fresh, member, reply, last, incarnation, term, asked, roster }
