@@ -66,7 +66,7 @@ impl Display for Judged {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Judged { windows, calls, unknown, undecided, longest } = self;
         write!(f, "{calls} recorded calls in {windows} windows are linearizable ")?;
-        write!(f, "({unknown} of unknown outcome, {undecided} searches given up, the longest took {longest:.2?})")
+        write!(f, "({unknown} of unknown outcome, {undecided} searches given up, the longest call took {longest:.2?})")
     }
 }
 
