@@ -5,14 +5,18 @@ use super::MountMachine;
 use super::io::Output;
 use super::kernel::Keeps;
 use super::under_way::JOURNAL;
+use crate::limits::DELEGATED_MAX;
 use crate::session::ToNode;
 use crate::types::{Cred, Ino, Object};
 
-/// The most copies of leaving objects that one step looks at. All programs wait meanwhile.
-const LOOKED_AT_ONCE: usize = 32_768;
+/// The most copies of leaving objects that one step drops. All programs wait meanwhile.
+const DROPPED_AT_ONCE: usize = 32_768;
+/// The most copies that one step searches for those that the kernel knows. The newest objects come last, so this has
+/// room for one name, the rights and the whole of each object.
+const SEARCHED_AT_ONCE: usize = 3 * DELEGATED_MAX;
 /// The most copies that one message offers, and the most such messages in one step.
 const OFFERED_AT_ONCE: usize = 4_096;
-const OFFERS_MAX: usize = 4;
+const OFFERS_MAX: usize = 8;
 
 impl MountMachine {
     /// Returns the leaving objects whose copies were all handed over or dropped.
@@ -32,7 +36,7 @@ impl MountMachine {
         };
         let leaving = Vec::from_iter(leaving.into_iter().map(|ino| (ino, keeps(ino))));
         leaving.iter().for_each(|(ino, _)| self.delegations.handover.ends(*ino));
-        let free = self.with_kernel(|kernel, mount| kernel.let_go(leaving, LOOKED_AT_ONCE, mount));
+        let free = self.with_kernel(|kernel, mount| kernel.let_go(leaving, DROPPED_AT_ONCE, mount));
         for command in self.delegations.leave(&free) {
             self.journal.push(JOURNAL, Cred::ROOT, command.into());
         }
@@ -44,7 +48,7 @@ impl MountMachine {
         let new = leaving
             .iter()
             .filter(|ino| delegations.handover.begins(**ino) && is_up && delegations.may_hand_over(**ino));
-        let mut copies = Vec::from_iter(new.flat_map(|ino| self.copies.cache.objects_of(*ino)).take(LOOKED_AT_ONCE));
+        let mut copies = Vec::from_iter(new.flat_map(|ino| self.copies.cache.objects_of(*ino)).take(SEARCHED_AT_ONCE));
         self.with_kernel(|kernel, mount| copies.retain(|object| kernel.knows(object, mount)));
         for objects in copies.chunks(OFFERED_AT_ONCE).take(OFFERS_MAX) {
             let id = self.copies.offers(objects);

@@ -160,6 +160,27 @@ fn the_kernel_keeps_no_name_of_a_leaving_directory() {
 }
 
 #[test]
+fn a_holder_offers_the_copies_of_the_last_files_in_a_large_directory() {
+    const FILES: u64 = 20_000;
+    let mut s = Script::with_a_new_file();
+    let last = Ino(FILE.0 + FILES);
+    for ino in FILE.0 + 1..=last.0 {
+        let (ino, cookie, name) = (Ino(ino), Cookie(ino), name(&ino.to_string()));
+        let records = &mut s.mount.delegations.records;
+        let dir = records.inode(DIR).unwrap();
+        let (dir, file) = (Inode { size: dir.size + 1, ..dir.clone() }, records.inode(FILE).unwrap().clone());
+        records.keep([(DIR, dir), (ino, file)].map(|(ino, new)| (Key::Inode(ino), Some(Value::Inode(new)))), s.now);
+        records.keep_name(DIR, name.clone(), Some(Entry { ino, kind: Kind::File, cookie }));
+        s.mount.cover_name(DIR, &name);
+        s.mount.cover_object(ino);
+    }
+    s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name(&last.0.to_string())) }.into()));
+    s.says(ToMount::Reclaim(vec![DIR]));
+    let offers = |message| matches!(message, ToNode::Keep { objects, .. } if objects.contains(&Object::Rights(last)));
+    assert!(s.told().into_iter().any(offers));
+}
+
+#[test]
 fn a_change_of_names_needs_a_notice_only_if_an_answer_about_the_directory_may_be_on_its_way() {
     let (mut s, one, other) = (Script::knowing_the_directory(false), Some(1), Some(2));
     assert!(s.notifies_of_mkdir(&[one], one), "an unknown thread has asked before");
