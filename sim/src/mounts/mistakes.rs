@@ -179,6 +179,9 @@ pub(super) fn really_kept(scene: &mut Scene, act: &Act, outcome: &Outcome, now: 
     if is_kept && (is_listing || makes) {
         scene.count(if makes { "new object that a kernel keeps" } else { "listing that a kernel keeps" });
     }
+    if makes && valid.attr > 0 && valid.entry > valid.attr + 200_000 {
+        scene.count("new name that is kept longer");
+    }
     let longer_attributes = Valid { attr: valid.attr + 1_000_000, ..valid };
     match (scene.plan.planted, is_kept) {
         (Some(Planted::ListedNamesKept), true) if is_listing => Valid { entry: valid.entry + 1_000_000, ..valid },

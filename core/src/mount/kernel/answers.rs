@@ -1,7 +1,7 @@
 //! A call as the kernel sees it: whether the answer may go out yet, for how long the kernel may keep it, and what the
 //! kernel has afterwards.
 
-use super::owners::let_kernel_keep_entry;
+use super::owners::{let_kernel_keep_entry, let_kernel_keep_name};
 use super::{Context, Kernel, QUIET_US};
 use crate::meta::{Answer, Query};
 use crate::mount::call::{Call, CallId, Done, End, Running};
@@ -14,6 +14,8 @@ use crate::types::{Attr, Errno, Ino, Kind, Object};
 const CLOCKS_DIFFER_US: u64 = 50_000;
 /// The time for which the kernel may know a name at first.
 const NAME_US: u64 = 100_000;
+/// The time for which the kernel may know an existing name in a delegated directory, where no other mount works.
+const OWN_NAME_US: u64 = 1_000_000;
 /// The time for which a directory counts as new.
 const NEW_US: u64 = 1_000_000;
 
@@ -137,9 +139,24 @@ impl Kernel {
             true => return Valid::default(),
         };
         match found {
+            // The attributes get no more time, because a recall may have to wait for its end.
+            Some(ino) if self.may_keep_longer(name, copies) => Valid {
+                entry: let_kernel_keep_name(copies, name, ino, longest.max(OWN_NAME_US), now),
+                attr: copies.let_kernel_keep_found(ino, (longest, 0), now),
+                ..Valid::default()
+            },
             Some(ino) => let_kernel_keep_entry(copies, name, ino, (longest, 0), now),
             None => Valid { entry: copies.let_kernel_keep(name, longest, now), ..Valid::default() },
         }
+    }
+
+    /// Whether the kernel may keep a name for [`OWN_NAME_US`]. A rename may take that time into a shared directory, so no
+    /// other mount must have asked names back lately. A full cache and an old kernel would have to wait for its end.
+    fn may_keep_longer(&self, name: &Object, copies: &Copies) -> bool {
+        copies.cache.is_own(name)
+            && (self.disputes.are_ignored || !self.listings.are_any_contested())
+            && !self.listings.leaves_out_subdirectories
+            && !copies.is_nearly_full()
     }
 
     /// Notes the owners in an answer. Returns whether the kernel may go by another owner for any of its objects.

@@ -46,6 +46,10 @@ impl Listings {
         }
     }
 
+    pub(super) fn are_any_contested(&self) -> bool {
+        !self.contested.is_empty()
+    }
+
     pub(super) fn sweep(&mut self, now: u64) {
         self.contested.retain(|_, at| *at + CONTESTED_US > now);
     }

@@ -103,7 +103,8 @@ pub(super) fn let_kernel_keep_entry(
     Valid { entry: notified.min(now + longest), attr, ..Valid::default() }
 }
 
-fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: Ino, longest: u64, now: u64) -> u64 {
+/// Returns until when the kernel may keep a name; 0 if not at all.
+pub(super) fn let_kernel_keep_name(copies: &mut Copies, entry: &Object, found: Ino, longest: u64, now: u64) -> u64 {
     // A rename finds the rights that have to wait for its new name by the old name's record.
     if copies.cache.found_by(entry) != Some(found) || copies.cache.use_copy(&Object::Rights(found), now).is_none() {
         return 0;

@@ -160,6 +160,27 @@ fn the_kernel_keeps_no_name_of_a_leaving_directory() {
 }
 
 #[test]
+fn the_kernel_keeps_a_name_of_a_delegated_directory_for_longer_while_no_recall_would_wait() {
+    let mut s = Script::with_a_new_file();
+    let kept_us = |s: &mut Script, name| {
+        s.out.clear();
+        s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name) }.into()));
+        s.valid().map(|valid| [valid.entry, valid.attr].map(|until| until.saturating_sub(s.now))).unwrap()
+    };
+    assert_eq!(kept_us(&mut s, Name::first()), [830_000, 100_000], "the lease of a second, less its margins");
+    assert_eq!(kept_us(&mut s, name("absent")), [100_000, 0]);
+
+    let contested = |s: &mut Script| s.says(ToMount::Recall(vec![Object::Entry(Ino::ROOT, name("job"))]));
+    let old_kernel = |s: &mut Script| s.mount.set_expires_names(false);
+    let full = |s: &mut Script| s.mount.copies.caching.bytes = 1;
+    for hinder in [contested as fn(&mut Script), old_kernel, full] {
+        let mut s = Script::with_a_new_file();
+        hinder(&mut s);
+        assert_eq!(kept_us(&mut s, Name::first()), [100_000; 2]);
+    }
+}
+
+#[test]
 fn a_holder_offers_the_copies_of_the_last_files_in_a_large_directory() {
     const FILES: u64 = 20_000;
     let mut s = Script::with_a_new_file();
