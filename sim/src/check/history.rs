@@ -249,9 +249,27 @@ impl History {
     }
 
     pub fn end(&mut self, at: usize, now: u64, saw: Saw) {
+        // The checkers put a call after those that ended at its beginning. This end comes later than that.
+        let overlaps = self.records.last().is_some_and(|latest| latest.began == now);
         let record = &mut self.records[at];
         // Answers from a cache take some time too, however short.
-        record.ended = if saw == Saw::Nothing { u64::MAX } else { now.max(record.began + 1) };
+        let ended = (now + u64::from(overlaps)).max(record.began + 1);
+        record.ended = if saw == Saw::Nothing { u64::MAX } else { ended };
         record.saw = saw;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_end_and_a_beginning_in_one_microsecond_keep_their_order() {
+        let mut history = History::default();
+        let [before, beside] = [1, 2].map(|client| history.begin(client, 0, Act::LocksLost));
+        history.end(before, 10, Saw::Done);
+        history.begin(3, 10, Act::LocksLost);
+        history.end(beside, 10, Saw::Done);
+        assert_eq!([before, beside].map(|call| history.records[call].ended), [10, 11]);
     }
 }
