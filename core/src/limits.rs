@@ -166,6 +166,9 @@ pub const RESERVED_AT_ONCE: u64 = 8_192;
 pub const DELEGATED_MAX: usize = 32_768;
 pub const DELEGATED_NAMES_MIN: usize = 131_072;
 
+/// The most offers of a handover that a mount sends in one step, and that wait for tokens at its node.
+pub const OFFERS_MAX: usize = 8;
+
 /// The most commands in a mount's journal, and their bytes. An `fsync` and a recall wait for all of them.
 pub const JOURNAL_COMMANDS_MAX: usize = 4_096;
 pub const JOURNAL_BYTES_MAX: usize = 64 * 1024 * 1024;

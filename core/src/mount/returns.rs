@@ -5,7 +5,7 @@ use super::MountMachine;
 use super::io::Output;
 use super::kernel::Keeps;
 use super::under_way::JOURNAL;
-use crate::limits::DELEGATED_MAX;
+use crate::limits::{DELEGATED_MAX, OFFERS_MAX};
 use crate::session::ToNode;
 use crate::types::{Cred, Ino, Object};
 
@@ -14,9 +14,8 @@ const DROPPED_AT_ONCE: usize = 32_768;
 /// The most copies that one step searches for those that the kernel knows. The newest objects come last, so this has
 /// room for one name, the rights and the whole of each object.
 const SEARCHED_AT_ONCE: usize = 3 * DELEGATED_MAX;
-/// The most copies that one message offers, and the most such messages in one step.
+/// The most copies that one message offers.
 const OFFERED_AT_ONCE: usize = 4_096;
-const OFFERS_MAX: usize = 8;
 
 impl MountMachine {
     /// Returns the leaving objects whose copies were all handed over or dropped.

@@ -99,7 +99,7 @@ impl Kernel {
         match &running.call {
             Call::Ask(Query::ReadDir(list)) if list.attrs && !self.disputes.have(list.ino) => match outcome {
                 Ok(End::Done(Done::Answer(Answer::Listing { entries, .. }))) => {
-                    self.listings.let_kernel_keep(list.ino, entries, mount)
+                    self.listings.let_kernel_keep(list.ino, entries, self.is_old, mount)
                 }
                 _ => Valid::default(),
             },
@@ -153,10 +153,8 @@ impl Kernel {
     /// Whether the kernel may keep a name for [`OWN_NAME_US`]. A rename may take that time into a shared directory, so no
     /// other mount must have asked names back lately. A full cache and an old kernel would have to wait for its end.
     fn may_keep_longer(&self, name: &Object, copies: &Copies) -> bool {
-        copies.cache.is_own(name)
-            && (self.disputes.are_ignored || !self.listings.are_any_contested())
-            && !self.listings.leaves_out_subdirectories
-            && !copies.is_nearly_full()
+        let may_collide = self.listings.are_any_contested() && !self.disputes.are_ignored;
+        copies.cache.is_own(name) && !may_collide && !self.is_old && !copies.is_nearly_full()
     }
 
     /// Notes the owners in an answer. Returns whether the kernel may go by another owner for any of its objects.

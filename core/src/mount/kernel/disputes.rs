@@ -24,6 +24,7 @@ const NAMES_MAX: usize = 4_096;
 
 #[derive(Default)]
 pub(super) struct Disputes {
+    /// Whether the kernel keeps names even where mounts collide. Only the simulator sets this.
     pub(super) are_ignored: bool,
     /// The end of each directory's dispute.
     until: BTreeMap<Ino, u64>,

@@ -34,8 +34,6 @@ const CHANGED_NAMES_MAX: usize = 16;
 pub(super) struct Listings {
     /// The time of the last recall of a name in each directory.
     contested: BTreeMap<Ino, u64>,
-    /// Whether subdirectories get no time. Linux before 6.2 takes no notice about their names, so recalls would wait.
-    pub(super) leaves_out_subdirectories: bool,
 }
 
 impl Listings {
@@ -55,15 +53,20 @@ impl Listings {
     }
 
     /// Returns until when the kernel may keep these entries. It may not unless the mount has copies of all the files.
-    pub(super) fn let_kernel_keep(&self, dir: Ino, entries: &[DirEntry], mount: &mut Context<'_>) -> Valid {
+    pub(super) fn let_kernel_keep(
+        &self,
+        dir: Ino,
+        entries: &[DirEntry],
+        is_old_kernel: bool,
+        mount: &mut Context<'_>,
+    ) -> Valid {
         let name = |entry: &DirEntry| Object::Entry(dir, entry.name.clone());
         let is_file = |entry: &&DirEntry| entry.kind != Kind::Directory;
         let is_held = |entry: &DirEntry| mount.copies.cache.holds_all_of(&name(entry), entry.ino);
         if self.contested.contains_key(&dir) || !entries.iter().filter(is_file).all(is_held) {
             return Valid::default();
         }
-        let subdirectories =
-            !self.leaves_out_subdirectories && entries.iter().filter(|entry| !is_file(entry)).all(is_held);
+        let subdirectories = !is_old_kernel && entries.iter().filter(|entry| !is_file(entry)).all(is_held);
         let times = (time_to_keep(dir, mount), LATE_US);
         let keep = |entry: &DirEntry| let_kernel_keep_entry(mount.copies, &name(entry), entry.ino, times, mount.now);
         let kept = entries.iter().filter(|entry| subdirectories || is_file(entry)).map(keep);

@@ -72,6 +72,9 @@ const QUIET_US: u64 = 5_000_000;
 
 #[derive(Default)]
 pub(super) struct Kernel {
+    /// Whether this is a Linux before 6.2. That takes no notice about the name of a directory, so a recall has to wait
+    /// for the end of its time.
+    is_old: bool,
     /// Objects that were asked back, and that the kernel may still know.
     leaving: BTreeMap<Object, Leaving>,
     pages: KernelPages,
@@ -100,7 +103,7 @@ impl Kernel {
     }
 
     pub(super) fn set_expires_names(&mut self, expires: bool) {
-        self.listings.leaves_out_subdirectories = !expires;
+        self.is_old = !expires;
     }
 
     pub(super) fn ignore_disputes(&mut self) {

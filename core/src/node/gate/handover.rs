@@ -5,10 +5,11 @@
 //!
 //! Invariants:
 //! * a copy is listed only if its object is delegated to the mount at the time of the answer;
-//! * at most [`WAITING_MAX`] offers of a mount wait, each for [`TOKENS_WITHIN_US`] at most.
+//! * at most [`OFFERS_MAX`] offers of a mount wait, each for [`TOKENS_WITHIN_US`] at most.
 
 use super::offer::Offer;
 use super::{CopyUse, Gate, Here, Outbox};
+use crate::limits::OFFERS_MAX;
 use crate::node::io::Conn;
 use crate::session::ToMount;
 use crate::types::{Object, SessionId};
@@ -16,7 +17,6 @@ use std::collections::BTreeSet;
 
 /// Half of the time for which a mount waits for the answer.
 const TOKENS_WITHIN_US: u64 = 200_000;
-const WAITING_MAX: usize = 8;
 
 impl Gate {
     /// Requests the tokens for a holder's copies, and answers if none of them is missing.
@@ -38,7 +38,7 @@ impl Gate {
         let objects = BTreeSet::from_iter(objects);
         let mut offer = Offer { conn, session, id, objects, awaited, until: here.mono() + TOKENS_WITHIN_US };
         let waiting = self.offers.iter().filter(|offer| offer.conn == conn).count();
-        if offer.poll(&self.tokens, here) || waiting >= WAITING_MAX {
+        if offer.poll(&self.tokens, here) || waiting >= OFFERS_MAX {
             self.answer_offer(offer, here, out);
         } else {
             self.offers.push(offer);
