@@ -1,7 +1,7 @@
 //! Runs the simulator with many seeds, or with a single one and its trace.
 
 use baton_sim::{Plan, Planted, Size, Stats, Verdict, run};
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{LockResult, Mutex, PoisonError};
@@ -19,15 +19,15 @@ struct Args {
     /// This seed alone.
     #[arg(long)]
     seed: Option<u64>,
-    /// small (3 nodes, 30 s of faults) or large (3 to 5 nodes, 2 min of faults).
+    /// The size of each run.
     #[arg(long, default_value = "small")]
-    size: String,
+    size: Size,
     /// Prints everything that happens.
     #[arg(long)]
     trace: bool,
     /// A mistake to make on purpose.
     #[arg(long)]
-    planted: Option<String>,
+    planted: Option<Planted>,
     /// Invite mounts and remove them all the time
     #[arg(long)]
     guests: bool,
@@ -62,26 +62,14 @@ struct Args {
 
 fn main() -> ExitCode {
     let args = Args::parse();
-    let size = match args.size.as_str() {
-        "small" => Size::Small,
-        "large" => Size::Large,
-        other => return refuse(&format!("--size is small or large, not {other}")),
-    };
-    let planted = match args.planted.as_deref().map(Planted::by_name) {
-        Some(None) => {
-            let names: Vec<&str> = Planted::ALL.iter().chain(&Planted::AHEAD).map(|p| p.name()).collect();
-            return refuse(&format!("--planted is one of {}", names.join(", ")));
-        }
-        other => other.flatten(),
-    };
     let (first, seeds) = args.seed.map_or((args.start, args.seeds), |seed| (seed, 1));
     let plan = |seed| Plan {
-        planted,
+        planted: args.planted,
         guests: args.guests,
         soft: args.soft,
         walks: args.walks,
         trace: args.trace,
-        ..Plan::new(seed, size)
+        ..Plan::new(seed, args.size)
     };
     let plan = |seed| if args.ahead { plan(seed).working_ahead() } else { plan(seed) };
     let plan = |seed| if args.copies { plan(seed).copying() } else { plan(seed) };
@@ -126,9 +114,9 @@ fn unpoisoned<T>(locked: LockResult<T>) -> T {
     locked.unwrap_or_else(PoisonError::into_inner)
 }
 
-fn refuse(why: &str) -> ExitCode {
-    eprintln!("sim: {why}");
-    ExitCode::from(2)
+/// Returns an option's value as it is typed.
+fn typed(value: impl ValueEnum) -> String {
+    value.to_possible_value().expect("no value is skipped").get_name().into()
 }
 
 fn report_failure(verdict: &Verdict, args: &Args) {
@@ -137,7 +125,7 @@ fn report_failure(verdict: &Verdict, args: &Args) {
         println!("  {line}");
     }
     println!("seed {} FAILS: {}", verdict.seed, failure.what);
-    let planted = args.planted.as_ref().map(|p| format!(" --planted {p}")).unwrap_or_default();
+    let planted = args.planted.map(|planted| format!(" --planted {}", typed(planted))).unwrap_or_default();
     let flags = [
         (args.guests, " --guests"),
         (args.ahead, " --ahead"),
@@ -148,7 +136,7 @@ fn report_failure(verdict: &Verdict, args: &Args) {
         (args.elections, " --elections"),
     ];
     let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
-    println!("replay: cargo sim --seed {} --size {}{planted}{flags} --trace\n", verdict.seed, args.size);
+    println!("replay: cargo sim --seed {} --size {}{planted}{flags} --trace\n", verdict.seed, typed(args.size));
 }
 
 fn table(stats: &Stats, ran: u64, failed: u64, seconds: f64) {

@@ -11,9 +11,11 @@ use baton_core::types::{Members, NodeId};
 /// The size of a disk that never gets full by itself.
 pub(crate) const ROOMY: u64 = 1 << 40;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Size {
+    /// Three nodes, and 30 s of faults.
     Small,
+    /// Three to five nodes, and 2 min of faults.
     Large,
 }
 

@@ -1,7 +1,7 @@
 //! Deliberate mistakes in the simulated shells around the machines. They prove that the checkers find such mistakes.
 
 /// A mistake of a shell.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Planted {
     /// A node reports that its log is on disk before it is.
     EarlyPersisted,
@@ -101,6 +101,8 @@ pub enum Planted {
     MadeNameKept,
     /// A kernel keeps the attributes of an object that was made ahead for a second longer than it may.
     MadeAttributesKept,
+    /// A kernel keeps a new name in a delegated directory for a second beyond its longer time.
+    OwnNameKept,
     /// A mount keeps copies after a return, though its node does not list them.
     KeptUnlisted,
     /// A recall misses the copies of files that came with a listing of the mount's own directory.
@@ -110,47 +112,8 @@ pub enum Planted {
 }
 
 impl Planted {
-    pub const ALL: [Planted; 36] = [
-        Planted::EarlyPersisted,
-        Planted::StaleReader,
-        Planted::SliceNotStored,
-        Planted::SliceUnsynced,
-        Planted::CommandTwice,
-        Planted::WipedMember,
-        Planted::OldDisk,
-        Planted::LostChange,
-        Planted::ForgottenOpen,
-        Planted::LockBeforeItsTurn,
-        Planted::LockKindMistaken,
-        Planted::RecallUnheeded,
-        Planted::LongLease,
-        Planted::LateFacts,
-        Planted::KernelKeeps,
-        Planted::EarlyForgot,
-        Planted::ThreadsMixedUp,
-        Planted::ListedNamesKept,
-        Planted::ListedAttributesKept,
-        Planted::ListingUncovered,
-        Planted::DenialUncovered,
-        Planted::ListedDirectoriesKept,
-        Planted::ListedNameUnrecalled,
-        Planted::ListedRightsUnrecalled,
-        Planted::ListedFileUnrecalled,
-        Planted::LayoutOutlivesChange,
-        Planted::PagesKept,
-        Planted::PagesOutliveLease,
-        Planted::LeaseOfAnybody,
-        Planted::LongNodeLease,
-        Planted::TokensSwallowed,
-        Planted::DamageServed,
-        Planted::MergedUnseen,
-        Planted::MergedDropped,
-        Planted::GuestUnnamed,
-        Planted::WriteOvertakesCopy,
-    ];
-
     /// The mistakes that need a plan with mounts that work ahead.
-    pub const AHEAD: [Planted; 15] = [
+    pub const AHEAD: [Planted; 16] = [
         Planted::ReturnOvertakes,
         Planted::ReaderIgnoresHolder,
         Planted::LeaderForgetsHolders,
@@ -163,68 +126,9 @@ impl Planted {
         Planted::LocksStayAtMount,
         Planted::MadeNameKept,
         Planted::MadeAttributesKept,
+        Planted::OwnNameKept,
         Planted::KeptUnlisted,
         Planted::LentToHolderUnrecalled,
         Planted::PutOffNoticeLost,
     ];
-
-    pub fn name(self) -> &'static str {
-        match self {
-            Planted::EarlyPersisted => "early-persisted",
-            Planted::StaleReader => "stale-reader",
-            Planted::SliceNotStored => "slice-not-stored",
-            Planted::SliceUnsynced => "slice-unsynced",
-            Planted::CommandTwice => "command-twice",
-            Planted::WipedMember => "wiped-member",
-            Planted::OldDisk => "old-disk",
-            Planted::LostChange => "lost-change",
-            Planted::ForgottenOpen => "forgotten-open",
-            Planted::LockBeforeItsTurn => "lock-before-its-turn",
-            Planted::LockKindMistaken => "lock-kind-mistaken",
-            Planted::RecallUnheeded => "recall-unheeded",
-            Planted::LongLease => "long-lease",
-            Planted::LateFacts => "late-facts",
-            Planted::KernelKeeps => "kernel-keeps",
-            Planted::EarlyForgot => "early-forgot",
-            Planted::ThreadsMixedUp => "threads-mixed-up",
-            Planted::ListedNamesKept => "listed-names-kept",
-            Planted::ListedAttributesKept => "listed-attributes-kept",
-            Planted::ListingUncovered => "listing-uncovered",
-            Planted::DenialUncovered => "denial-uncovered",
-            Planted::ListedDirectoriesKept => "listed-directories-kept",
-            Planted::ListedNameUnrecalled => "listed-name-unrecalled",
-            Planted::ListedRightsUnrecalled => "listed-rights-unrecalled",
-            Planted::ListedFileUnrecalled => "listed-file-unrecalled",
-            Planted::LayoutOutlivesChange => "layout-outlives-change",
-            Planted::PagesKept => "pages-kept",
-            Planted::PagesOutliveLease => "pages-outlive-lease",
-            Planted::LeaseOfAnybody => "lease-of-anybody",
-            Planted::LongNodeLease => "long-node-lease",
-            Planted::TokensSwallowed => "tokens-swallowed",
-            Planted::DamageServed => "damage-served",
-            Planted::MergedUnseen => "merged-unseen",
-            Planted::MergedDropped => "merged-dropped",
-            Planted::GuestUnnamed => "guest-unnamed",
-            Planted::WriteOvertakesCopy => "write-overtakes-copy",
-            Planted::ReturnOvertakes => "return-overtakes",
-            Planted::ReaderIgnoresHolder => "reader-ignores-holder",
-            Planted::LeaderForgetsHolders => "leader-forgets-holders",
-            Planted::SyncDoesNotWait => "sync-does-not-wait",
-            Planted::LongDelegationLease => "long-delegation-lease",
-            Planted::DelegatedDespiteCopies => "delegated-despite-copies",
-            Planted::FencedKeepsRecords => "fenced-keeps-records",
-            Planted::NumbersUsedTwice => "numbers-used-twice",
-            Planted::NameOvertakesBytes => "name-overtakes-bytes",
-            Planted::LocksStayAtMount => "locks-stay-at-mount",
-            Planted::MadeNameKept => "made-name-kept",
-            Planted::MadeAttributesKept => "made-attributes-kept",
-            Planted::KeptUnlisted => "kept-unlisted",
-            Planted::PutOffNoticeLost => "put-off-notice-lost",
-            Planted::LentToHolderUnrecalled => "lent-to-holder-unrecalled",
-        }
-    }
-
-    pub fn by_name(name: &str) -> Option<Planted> {
-        Planted::ALL.into_iter().chain(Planted::AHEAD).find(|p| p.name() == name)
-    }
 }

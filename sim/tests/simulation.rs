@@ -129,7 +129,7 @@ fn a_dead_mounts_session_ends_although_each_leader_dies_within_a_lease() {
 fn each_mistake_in_working_ahead_is_seen() {
     for planted in Planted::AHEAD {
         let plan = |seed| Plan { planted: Some(planted), ..Plan::new(seed, Size::Small).working_ahead() };
-        assert!((1..=1_000).any(|seed| run(plan(seed)).failure.is_some()), "{} was not seen", planted.name());
+        assert!((1..=1_000).any(|seed| run(plan(seed)).failure.is_some()), "{planted:?} was not seen");
     }
 }
 
@@ -153,7 +153,7 @@ fn a_seed_always_gives_the_same_run() {
 fn is_seen(planted: Planted, seeds: u64) {
     let seen =
         (1..=seeds).find_map(|seed| run(Plan { planted: Some(planted), ..Plan::new(seed, Size::Small) }).failure);
-    assert!(seen.is_some(), "{} was not seen within {seeds} seeds", planted.name());
+    assert!(seen.is_some(), "{planted:?} was not seen within {seeds} seeds");
 }
 
 #[test]

@@ -179,12 +179,14 @@ pub(super) fn really_kept(scene: &mut Scene, act: &Act, outcome: &Outcome, now: 
     if is_kept && (is_listing || makes) {
         scene.count(if makes { "new object that a kernel keeps" } else { "listing that a kernel keeps" });
     }
-    if makes && valid.attr > 0 && valid.entry > valid.attr + 200_000 {
+    let is_own_name = makes && valid.attr > 0 && valid.entry > valid.attr + 200_000;
+    if is_own_name {
         scene.count("new name that is kept longer");
     }
+    let longer_name = Valid { entry: valid.entry + 1_000_000, ..valid };
     let longer_attributes = Valid { attr: valid.attr + 1_000_000, ..valid };
     match (scene.plan.planted, is_kept) {
-        (Some(Planted::ListedNamesKept), true) if is_listing => Valid { entry: valid.entry + 1_000_000, ..valid },
+        (Some(Planted::ListedNamesKept), true) if is_listing => longer_name,
         (Some(Planted::ListedAttributesKept), true) if is_listing => longer_attributes,
         (Some(Planted::ListingUncovered), false) if is_listing => {
             Valid { entry: now + 100_000, attr: now + 100_000, ..valid }
@@ -193,6 +195,7 @@ pub(super) fn really_kept(scene: &mut Scene, act: &Act, outcome: &Outcome, now: 
             Valid { entry: now + 100_000, ..valid }
         }
         (Some(Planted::MadeAttributesKept), true) if makes => longer_attributes,
+        (Some(Planted::OwnNameKept), true) if is_own_name => longer_name,
         _ => valid,
     }
 }
