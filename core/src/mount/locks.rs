@@ -114,20 +114,33 @@ impl Locks {
         self.forget_broken(calls)
     }
 
+    /// Returns the calls that end the locks of a closed file, if the kernel has given its owner's number to the file of
+    /// this call. The release of the closed one may still wait for reads. A new `flock` replaces the old one anyway.
+    pub(super) fn end_before(&mut self, call: &Call) -> Vec<Call> {
+        let Call::Lock { ino, owner, kind: kind @ LockKind::OpenFile, handle, .. } = *call else { return Vec::new() };
+        let closed = self.holders.get(&(ino, owner, kind)).map(|held| held.through).filter(|other| *other != handle);
+        closed.map(|closed| self.end_those_of(closed, ino)).unwrap_or_default()
+    }
+
     /// Notes that the last copy of an open file was closed. `is_open` says whether the object is open through another
     /// one. Returns the calls that the mount makes now.
     pub(super) fn released(&mut self, handle: Handle, ino: Ino, is_open: bool) -> Vec<Call> {
+        let mut calls = self.end_those_of(handle, ino);
+        if !is_open && self.lost.remove(&ino) && self.broken.remove(&ino) {
+            calls.push(Call::Do(ForgetBroken { ino }.into()));
+        }
+        calls
+    }
+
+    /// Forgets the owners that locked last through this open file. Returns the calls that end their locks.
+    fn end_those_of(&mut self, handle: Handle, ino: Ino) -> Vec<Call> {
         let through = self.on(ino).filter(|(_, held)| held.through == handle);
         let ended: Vec<Holder> = through.map(|(holder, _)| *holder).collect();
         for holder in &ended {
             self.holders.remove(holder);
         }
         let unlock = |(ino, owner, kind)| Call::Unlock { ino, owner, kind, start: 0, end: u64::MAX };
-        let mut calls: Vec<Call> = ended.into_iter().map(unlock).collect();
-        if !is_open && self.lost.remove(&ino) && self.broken.remove(&ino) {
-            calls.push(Call::Do(ForgetBroken { ino }.into()));
-        }
-        calls
+        ended.into_iter().map(unlock).collect()
     }
 }
 

@@ -259,6 +259,8 @@ impl MountMachine {
             self.release(handle);
             return self.respond(id, Ok(Done::Nothing), Valid::default());
         }
+        let unlocks = self.locks.end_before(&call);
+        self.begin_own(unlocks);
         if let Some(outcome) = self.locks.settle(&call).or_else(|| self.settle_sync(&call)) {
             return self.respond(id, outcome, Valid::default());
         }

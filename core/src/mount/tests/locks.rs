@@ -157,6 +157,22 @@ fn a_late_release_does_not_end_the_lock_of_the_next_open_file() {
 }
 
 #[test]
+fn the_next_open_file_does_not_inherit_the_ranges_of_a_closed_one() {
+    let mut s = Script::connected();
+    let (old, new) = (s.open(), s.open());
+    s.lock(LockKind::OpenFile, 10, old);
+    s.call(lock_of(LockKind::OpenFile, 10, new));
+    assert!(matches!(s.commands()[..], [Op::Unlock(_), Op::Lock(_)]));
+    (2..=3).for_each(|number| s.done(number));
+    s.call(lock_of(LockKind::OpenFile, 10, new));
+    assert!(matches!(s.commands()[..], [Op::Lock(_)]), "a further range of the same file");
+    s.call(Call::Release(old));
+    assert_eq!(s.given_back(), []);
+    s.call(Call::Release(new));
+    assert_eq!(s.given_back(), [(10, LockKind::OpenFile)]);
+}
+
+#[test]
 fn refused_and_returned_locks_cost_nothing_at_the_close() {
     let mut s = Script::connected();
     let handle = s.open();

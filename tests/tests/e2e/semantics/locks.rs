@@ -57,6 +57,34 @@ fn locks_of_all_kinds_do_on_one_mount_and_between_two_what_they_do_on_a_local_fi
     cluster.assert_sound();
 }
 
+/// The kernel releases a closed file only after its readahead, and the next open file often has the same owner's number.
+#[test]
+fn a_range_that_an_open_file_has_locked_is_free_after_its_close_though_the_file_was_opened_again() {
+    const PROGRAM: &str = "
+import fcntl, os, struct, sys, time
+def lock(fd, command, kind, start):
+    return struct.unpack('hhqqi', fcntl.fcntl(fd, command, struct.pack('hhqqi', kind, 0, start, 10, 0)))[0]
+for name in os.listdir():
+    old = os.open(name, os.O_RDONLY)
+    lock(old, fcntl.F_OFD_SETLK, fcntl.F_RDLCK, 0)
+    os.posix_fadvise(old, 0, 0, os.POSIX_FADV_WILLNEED)
+    os.close(old)
+    lock(os.open(name, os.O_RDONLY), fcntl.F_OFD_SETLK, fcntl.F_RDLCK, 20)
+    other, until = os.open(f'{sys.argv[1]}/{name}', os.O_RDONLY), time.monotonic() + 30
+    while lock(other, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, 0) != fcntl.F_UNLCK:
+        assert time.monotonic() < until, 'the range stays locked'
+        time.sleep(0.01)
+    assert lock(other, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, 20) == fcntl.F_RDLCK
+";
+    if program("python3").is_none() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    sh(a.dir(), "for name in $(seq 10); do head -c 2M /dev/zero > $name; done; sync .");
+    sh(a.dir(), &format!("python3 -c \"{PROGRAM}\" {}", b.dir().display()));
+}
+
 #[test]
 fn a_counter_under_flock_is_exact_from_two_mounts() {
     let cluster = Cluster::start();
