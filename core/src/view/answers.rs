@@ -2,6 +2,7 @@
 
 use super::scan::Scan;
 use super::{View, listed};
+use crate::meta::ops::{Lookup, LookupName};
 use crate::meta::{Answer, Fact, Fault, Key, Query, Recording, Run, Step, Stop, Store, Txn, Value};
 use crate::replicas::room_for_all;
 use crate::session::Reply;
@@ -52,7 +53,13 @@ impl<'v> Asking<'v> {
         let mut txn = Txn::new(store, Stamp::default());
         let outcome = run(self.view, &mut txn, cred, query);
         *keys += txn.keys();
-        let foreign = self.foreign.take();
+        let mut foreign = self.foreign.take();
+        // A file handle may name an object that is still only in its maker's journal.
+        if let (Query::Lookup(Lookup { dir: ino, name: LookupName::Dot }), []) = (query, &foreign[..])
+            && self.view.delegations.holder(*ino).is_some_and(|holder| Some(holder) != self.session)
+        {
+            foreign.push(*ino);
+        }
         if foreign.is_empty() { Ok(reply_of(outcome, self.view)) } else { Err(foreign) }
     }
 }

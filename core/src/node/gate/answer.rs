@@ -3,9 +3,10 @@
 use super::claims::are_being_listed;
 use super::questions::{Asker, Draft, Drafted, Question, Wants};
 use super::quota::Charged;
+use super::reserved::lacks_subject;
 use super::{Gate, Here, Outbox};
 use crate::meta::ops::BreakLocks;
-use crate::meta::{Answer, Query};
+use crate::meta::{Answer, Fact, Query};
 use crate::node::io::{Conn, Output};
 use crate::node::state::{Denied, Refusal};
 use crate::protocol::{Item, ToPeer};
@@ -202,12 +203,10 @@ impl Gate {
         let (reply, facts) = match answer {
             Ok(answer) => answer,
             Err(_) if matches!(asker, Asker::Mount { wants: Wants::Copies, .. }) => (IN_VAIN, Vec::new()),
+            Err(_) if lacks_subject(&question, here) => return self.reserved.wait(question, here.mono()),
             Err(delegated) => return self.holders.block(question, &delegated, here, out),
         };
-        match *asker {
-            Asker::Mount { conn, id, .. } => out.tell(conn, ToMount::Answer { id, reply, facts }),
-            Asker::Peer(node, id) => out.send(node, ToPeer::Answer { id, reply: Some(reply) }),
-        }
+        send_answer(*asker, reply, facts, out);
     }
 
     /// Passes the leader's answer on to the mount. Returns the mount if it has to ask again, because the node that was
@@ -299,6 +298,13 @@ impl Gate {
         self.holders.unblock(here).into_iter().for_each(|question| self.questions.wait(question));
     }
 
+    /// Goes on with the lookups of reserved numbers whose wait is over.
+    pub(in crate::node) fn tick_reserved(&mut self, here: &Here, out: &mut Outbox) {
+        let (found, missing) = self.reserved.tick(here);
+        found.into_iter().for_each(|question| self.questions.wait(question));
+        missing.iter().for_each(|question| send_answer(question.asker, Reply::Failed(Errno::ESTALE), Vec::new(), out));
+    }
+
     /// Returns the items that revoke delegations of silent holders, and of sessions that are over.
     pub(in crate::node) fn revocations(&mut self, here: &Here) -> Vec<Item> {
         self.holders.revocations(&mut self.tokens, &self.admission, here)
@@ -308,5 +314,12 @@ impl Gate {
     pub(in crate::node) fn tick_holders(&mut self, here: &Here, out: &mut Outbox) -> Vec<Item> {
         self.claims.tick(here);
         self.holders.tick(here, out)
+    }
+}
+
+fn send_answer(asker: Asker, reply: Reply, facts: Vec<Fact>, out: &mut Outbox) {
+    match asker {
+        Asker::Mount { conn, id, .. } => out.tell(conn, ToMount::Answer { id, reply, facts }),
+        Asker::Peer(node, id) => out.send(node, ToPeer::Answer { id, reply: Some(reply) }),
     }
 }

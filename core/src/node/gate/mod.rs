@@ -24,6 +24,7 @@
 //!   listings and lookups wait up to 0.1 s for tokens.
 //! * Delegations: [`holders`] has mounts return them. Questions wait for that. [`handover`] lists the
 //!   copies of a holder's [`offer`], and a [`revocation`] waits for tokens. [`claims`] give commands and listings their turn.
+//!   Lookups of [`reserved`] numbers wait for their objects.
 //! * [`rows`] lists copies for people.
 
 mod admission;
@@ -41,6 +42,7 @@ mod offer;
 mod pass;
 mod questions;
 mod quota;
+mod reserved;
 mod revocation;
 mod rows;
 mod tokens;
@@ -68,6 +70,7 @@ use holders::Holders;
 use offer::Offer;
 use questions::Questions;
 use quota::Quota;
+use reserved::Reserved;
 use std::collections::{BTreeMap, BTreeSet};
 use tokens::Tokens;
 
@@ -79,6 +82,7 @@ pub(super) struct Gate {
     questions: Questions,
     quota: Quota,
     holders: Holders,
+    reserved: Reserved,
     claims: Claims,
     offers: Vec<Offer>,
     /// Commands that were applied in this step. Their mounts get copies with the replies.

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::meta::ops::{
-    BreakLocks, Delegate, GetTerms, GiveWay, Mknod, ReadDir, Rename, RenameHow, Return, SetAttr, Unlink,
+    BreakLocks, Delegate, GetTerms, GiveWay, Lookup, LookupName, Mknod, ReadDir, Rename, RenameHow, Reserve, Return,
+    SetAttr, Unlink,
 };
 use crate::meta::testing::{SET_NOTHING, name};
 use crate::meta::{Answer, Op, Store};
@@ -55,6 +56,25 @@ fn only_a_guess_of_the_holder_brings_the_files_of_a_delegated_directory() {
     assert_eq!(lent(&mut cluster, node, A, guess()), [FILES[1], FILES[2]].into());
     let question = ToNode::Ask { id: 2, cred: Cred::ROOT, query: listing(), keep: true };
     assert_eq!(lent(&mut cluster, node, A, question), [].into(), "only the leader is sure to have all names");
+}
+
+#[test]
+fn the_lookup_of_an_unused_number_fails_after_a_while_and_takes_nothing_from_its_holder() {
+    let (mut cluster, node, session) = with_files();
+    let (leader, unused) = (cluster.leader(), Ino(100));
+    cluster.attach_at(leader, B);
+    cluster.says_at(node, A, ToNode::Commands(vec![Command { op: Reserve {}.into(), ..Cluster::mkdir(session, 5) }]));
+    cluster.says_at(node, A, ToNode::Ask { id: 1, cred: Cred::ROOT, query: GetTerms {}.into(), keep: false });
+    cluster.pass(200_000);
+    let query = Lookup { dir: unused, name: LookupName::Dot }.into();
+    cluster.says_at(leader, B, ToNode::Ask { id: 1, cred: Cred::ROOT, query, keep: false });
+    let stale = ToMount::Answer { id: 1, reply: Reply::Failed(Errno::ESTALE), facts: Vec::new() };
+    let has_failed_after = |us| {
+        cluster.pass(us);
+        cluster.told(B).contains(&stale)
+    };
+    assert_eq!([1_000_000, 3_000_000].map(has_failed_after), [false, true]);
+    assert_eq!(cluster.machine(leader).here.state.holder(unused), Some(session));
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Mounts that work ahead: their programs do not wait, and others see everything.
 
 use baton_tests::harness::{
-    Cluster, Delay, Mount, eventually, eventually_ok, folder, go_first, ran_alone, random, sh, with_baton,
+    Cluster, Delay, Mount, eventually, eventually_ok, folder, go_first, is_root, program, ran_alone, random, sh, skip,
+    with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
 use rustix::io::Errno;
@@ -54,6 +55,35 @@ fn a_tree_is_unpacked_far_from_the_nodes_and_the_other_mount_sees_all_of_it() {
     sh(b.dir(), &format!("tar df {}/t.tar", local.display()));
     sh(a.dir(), "rm -r t");
     assert_eq!(sh(b.dir(), "ls"), "");
+    cluster.assert_sound();
+}
+
+#[test]
+fn another_mount_opens_a_new_file_by_its_handle() {
+    const PROGRAM: &str = "
+import ctypes, errno, os, struct, sys
+libc, other = ctypes.CDLL(None, use_errno=True), os.open(sys.argv[1], os.O_RDONLY)
+for dir in map(str, range(20)):
+    os.mkdir(dir)
+    for name in 'ab':
+        with open(f'{dir}/{name}', 'w') as file: file.write(dir)
+    handle, mount = ctypes.create_string_buffer(struct.pack('I', 128), 136), ctypes.c_int()
+    assert libc.name_to_handle_at(-100, f'{dir}/b'.encode(), handle, ctypes.byref(mount), 0) == 0
+    fd = libc.open_by_handle_at(other, handle, os.O_RDONLY)
+    assert fd >= 0, os.strerror(ctypes.get_errno())
+    assert os.read(fd, 9) == dir.encode()
+struct.pack_into('I', handle, 12, os.fstat(fd).st_ino + 100)
+assert libc.open_by_handle_at(other, handle, os.O_RDONLY) < 0 and ctypes.get_errno() == errno.ESTALE, 'an unused number'
+";
+    if !is_root() {
+        return skip("only root opens files by their handles");
+    }
+    if program("python3").is_none() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    sh(a.dir(), &format!("python3 -c \"{PROGRAM}\" {}", b.dir().display()));
     cluster.assert_sound();
 }
 
