@@ -59,7 +59,7 @@ impl MountMachine {
             Outcome::Fails(errno) => self.finish(id, Err(errno)),
             Outcome::NeedsGroups => self.out.push(Output::Groups { call: id }),
             Outcome::Unknown if self.delegations.is_short_copy(&op, &self.copies) => self.finish(id, Err(Errno::EXDEV)),
-            Outcome::Unknown => match self.delegations.ask_for(&op, &used, &self.copies, now) {
+            Outcome::Unknown => match self.request_for(id, &op, &used) {
                 Some(request) => {
                     self.journal.push(JOURNAL, Cred::ROOT, request);
                     self.park(id);
@@ -69,6 +69,15 @@ impl MountMachine {
             },
         }
         self.keep_lease();
+    }
+
+    /// Returns the command that asks for the objects of a change. A call asks only once, because the nodes may never
+    /// grant them.
+    fn request_for(&mut self, id: CallId, op: &Op, used: &[Ino]) -> Option<Op> {
+        let running = self.calls.get_mut(id).filter(|running| !running.sought_delegation)?;
+        let request = self.delegations.ask_for(op, used, &self.copies, self.now)?;
+        running.sought_delegation = true;
+        Some(request)
     }
 
     /// Makes a plain append ahead, with the same effects as [`change`](Self::change) but a later notice to the kernel.

@@ -44,6 +44,8 @@ pub(crate) struct Running {
     pub(crate) guess: Option<ReadDir>,
     /// Whether a rename has had its one chance to fetch the copy of its target.
     pub(crate) sought_target: bool,
+    /// Whether a change has had its one chance to get a delegation.
+    pub(crate) sought_delegation: bool,
     /// Whether the mount had lost changes when the call began.
     pub(crate) follows_loss: bool,
     /// The slice being stored.
@@ -82,6 +84,7 @@ impl Running {
             overlay: None,
             guess: None,
             sought_target: false,
+            sought_delegation: false,
             follows_loss: false,
             slice: None,
             damaged: Vec::new(),

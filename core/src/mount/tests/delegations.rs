@@ -146,6 +146,24 @@ impl Script {
 }
 
 #[test]
+fn a_write_goes_to_the_log_after_a_slow_request_has_brought_nothing() {
+    let (mut s, _) = Script::reserving();
+    s.done(1);
+    s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::Reserved(DIR)))]));
+    let data = Bytes::from_static(b"bytes");
+    let write = Call::Write { ino: Ino(5), at: WriteAt::End, data, kill_suid: false, mapped: false };
+    s.call(write.clone());
+    s.call(write);
+    s.says(ToMount::Replies(vec![(3, Reply::Failed(Errno::EIO))]));
+    assert!(matches!(Vec::from_iter(s.mount.session.commands().ops())[..], [Op::Delegate(_)]));
+    s.wait(1_100_000);
+    let records = postcard::to_stdvec(&Vec::<(Key, Option<Value>)>::new()).unwrap().into();
+    s.says(ToMount::Replies(vec![(4, Reply::Done(Answer::Records { answer: Box::new(Answer::Done), records }))]));
+    let ops = Vec::from_iter(s.mount.session.commands().ops());
+    assert!(matches!(ops[..], [Op::Write(_)]), "{ops:?}");
+}
+
+#[test]
 fn the_kernel_keeps_no_name_of_a_leaving_directory() {
     let (mut s, lookup) =
         (Script::knowing_the_directory(false), Lookup { dir: DIR, name: LookupName::Name(Name::first()) });
