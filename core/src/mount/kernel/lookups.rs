@@ -35,6 +35,13 @@ impl Lookups {
         self.on_their_way.remove(&taken).map(|_| taken.0)
     }
 
+    /// Notes a rename. An answer about the old name would start the time of the new one.
+    pub(super) fn moved(&mut self, from: &Object, to: &Object, now: u64) {
+        if self.have(from, now) {
+            self.answered(to.clone(), None, now);
+        }
+    }
+
     /// Whether an answer about this name may be on its way.
     pub(super) fn have(&self, name: &Object, now: u64) -> bool {
         let answers = self.on_their_way.range((name.clone(), None)..);

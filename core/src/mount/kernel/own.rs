@@ -133,8 +133,9 @@ impl Kernel {
             if !is_own {
                 found.iter().for_each(|found| self.unrecorded.note(name, *found));
             }
-            let until =
-                if moves_to(op, name).is_some() { until } else { self.known_until(name, mount.copies).unwrap_or(0) };
+            let from = moves_to(op, name);
+            from.iter().for_each(|from| self.lookups.moved(from, name, mount.now));
+            let until = if from.is_some() { until } else { self.known_until(name, mount.copies).unwrap_or(0) };
             if let Some(leaving) = self.leaving.get_mut(name) {
                 leaving.until = leaving.until.max(until);
             } else if mount.copies.cache.holds(name) || until > mount.now {

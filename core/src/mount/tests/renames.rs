@@ -47,6 +47,8 @@ fn an_owner_changes_when_the_kernel_has_lost_the_name_of_a_second_rename() {
         s.done(number);
     }
     s.says(ToMount::Recall(vec![RIGHTS]));
+    assert_eq!(s.forgets(), [], "the answer about the first name may still be on its way to another thread");
+    s.wait(50_000);
     assert!(s.forgets().contains(&Forget::UsedName(Ino::ROOT, name("h"))));
 }
 
