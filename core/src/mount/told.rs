@@ -34,8 +34,8 @@ pub enum Pages {
 pub enum Forget {
     /// The object that a name stands for.
     Name(Ino, Name),
-    /// The same, for a name that programs may be using: a directory's, or an open file's. The kernel keeps the name and
-    /// asks for it again. If it dropped the name, `getcwd` and `/proc/self/exe` would say that the object is gone.
+    /// The same, for a name that programs may go on using. The kernel keeps the name and asks for it again. If it dropped
+    /// the name, `getcwd` and `/proc/self/exe` would say that the object is gone, and mounts on it would be detached.
     UsedName(Ino, Name),
     /// The old name of a directory that another mount moved. The kernel must drop it.
     Location(Ino, Name),

@@ -72,8 +72,8 @@ const QUIET_US: u64 = 5_000_000;
 
 #[derive(Default)]
 pub(super) struct Kernel {
-    /// Whether this is a Linux before 6.2. That takes no notice about the name of a directory, so a recall has to wait
-    /// for the end of its time.
+    /// Whether the kernel is older than Linux 6.2. It then gets no [`Forget::UsedName`], so a recall waits until the
+    /// name's time is over.
     is_old: bool,
     /// Objects that were asked back, and that the kernel may still know.
     leaving: BTreeMap<Object, Leaving>,
@@ -218,9 +218,14 @@ impl Kernel {
         }
     }
 
-    /// Returns the notice for a name that stands for this object.
+    /// Returns the notice for a name that stands for this object. A name may be in use without the mount's knowledge, as
+    /// by a bind mount. So the kernel keeps the names of a directory that changes hands. The mount then holds its
+    /// delegation, or lacks its rights, which a node recalls first.
     fn forget_name(&self, dir: Ino, name: &Name, found: Option<Ino>, mount: &Context<'_>) -> Forget {
-        match self.locations.has(dir, name) || found.is_some_and(|ino| mount.programs.handles.have(ino)) {
+        let changes_hands = mount.delegated.holds(dir) || !mount.copies.cache.holds(&Object::Rights(dir));
+        match self.locations.has(dir, name)
+            || found.is_some_and(|ino| changes_hands || mount.programs.handles.have(ino))
+        {
             true => Forget::UsedName(dir, name.clone()),
             false => Forget::Name(dir, name.clone()),
         }

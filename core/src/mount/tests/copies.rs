@@ -210,6 +210,15 @@ fn list_as(s: &mut Script, kind: Kind, facts: Vec<Fact>) -> Valid {
 }
 
 #[test]
+fn the_kernel_drops_no_name_that_is_recalled_with_its_whole_directory() {
+    let mut s = Script::leased(&lookup("f"));
+    s.learn(&lookup("f"), of_name("f"));
+    s.says(ToMount::Recall(vec![Object::Rights(Ino::ROOT), Object::Entry(Ino::ROOT, name("f"))]));
+    s.wait(50_000);
+    assert_eq!(s.forgets(), [Forget::UsedName(Ino::ROOT, name("f"))]);
+}
+
+#[test]
 fn the_kernel_keeps_a_listed_directory_if_it_can_be_told_to_ask_again() {
     let entry = Object::Entry(Ino::ROOT, name("f"));
     for missing in [WHOLE, RIGHTS, entry.clone()] {

@@ -1,11 +1,13 @@
 //! Programs find and keep their directories and files when another mount moves them.
 
+use super::ahead::mount;
 use super::caches::{get_to_know, two};
 use baton_tests::harness::load::beside;
-use baton_tests::harness::{Cluster, is_root, number_from_env, sh, sized};
-use rustix::fs::renameat;
+use baton_tests::harness::{Cluster, folder, is_root, number_from_env, sh, sized, skip};
+use rustix::fs::{Mode, OFlags, renameat};
 use std::fs::{self, File};
 use std::io::ErrorKind;
+use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -147,4 +149,25 @@ fn names_in_use_stay_valid_when_another_mount_touches_them() {
     program.wait().unwrap();
     let gone = |path: &&PathBuf| path.to_string_lossy().ends_with(" (deleted)");
     assert_eq!(paths.iter().find(gone), None, "{paths:?}");
+}
+
+/// Containers lay single files over those of a volume, and their runtimes check paths through `O_PATH` descriptors.
+#[test]
+fn an_unchanged_name_stays_in_the_kernel_when_another_mount_gets_its_directory() {
+    if !is_root() {
+        return skip("only root mounts");
+    }
+    let (cluster, local) = (Cluster::start(), folder("over"));
+    let (a, b) = (mount(&cluster.addresses(), "op"), mount(&cluster.addresses(), "fsync"));
+    sh(a.dir(), &format!("mkdir d; echo below > d/f; touch d/g; echo above > {}/f", local.display()));
+    let held = rustix::fs::open(a.path("d/g"), OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).unwrap();
+    let script = format!(
+        "mount --bind {}/f d/f
+         for new in $(seq 10); do cat d/f d/g; : > {}/$new; done
+         cat d/f",
+        local.display(),
+        b.path("d").display()
+    );
+    assert_eq!(sh(a.dir(), &format!("unshare -m sh -ec '{script}'")), "above\n".repeat(11));
+    assert_eq!(fs::read_link(format!("/proc/self/fd/{}", held.as_raw_fd())).unwrap(), a.path("d/g"));
 }
