@@ -95,13 +95,18 @@ impl OwnSlices {
     }
 
     pub(crate) async fn get(&self, part: SlicePart) -> Result<Summed, SliceFault> {
-        self.act(&self.reads, move |store, _| get_here(store, &part)).await
+        let get =
+            move |store: &SliceStore, _: &Room| store.get(part.id, part.at, part.len).map_err(|error| fault_of(&error));
+        self.act(&self.reads, get).await
     }
 
     /// Returns the checksum of a whole slice, read back from the disk.
     pub(crate) async fn checksum(&self, id: SliceId, len: u32) -> Result<u32, SliceFault> {
-        let part = SlicePart { id, at: 0, len, nodes: Vec::new() };
-        self.act(&self.reads, move |store, _| Ok(crc32c::crc32c(get_here(store, &part)?.data()))).await
+        let sum = move |store: &SliceStore, _: &Room| {
+            let whole = store.read_back(id, len).map_err(|error| fault_of(&error))?;
+            Ok(crc32c::crc32c(whole.data()))
+        };
+        self.act(&self.reads, sum).await
     }
 
     pub(crate) async fn put(&self, id: SliceId, data: Summed, cache: Cache) -> Result<(), SliceFault> {
@@ -190,11 +195,6 @@ impl OwnSlices {
 /// Refuses file data when only the reserve is left, which is for the log, the state and deletions.
 fn refuse_if_full(room: &Room) -> Result<(), SliceFault> {
     if room.free().is_some_and(|free| free < DISK_RESERVE) { Err(SliceFault::Full) } else { Ok(()) }
-}
-
-/// Reads a slice on this thread, however long that takes.
-fn get_here(store: &SliceStore, part: &SlicePart) -> Result<Summed, SliceFault> {
-    store.get(part.id, part.at, part.len).map_err(|error| fault_of(&error))
 }
 
 fn fault_of(error: &SliceError) -> SliceFault {

@@ -2,13 +2,15 @@
 
 use super::SliceStore;
 use super::direct;
-use super::error::SliceError;
+use super::error::{Part, SliceError};
 use super::files::{drop_pages, read_up_to};
-use super::location::Location;
 use super::read::read_record;
 use super::record::{self, HEADER_MAX};
 use crate::unpoisoned::unpoisoned;
 use baton_core::types::SliceId;
+use baton_proto::Summed;
+use rustix::io::Errno;
+use std::io;
 
 /// The position at which a scrub continues. The default is the beginning. A node starts at [`SliceStore::anywhere`],
 /// because its process may end before the scrub has read all slices.
@@ -45,8 +47,7 @@ impl SliceStore {
                     scrubbed.next = Some(ScrubPosition { segment, offset: location.offset(), last });
                     return Ok(scrubbed);
                 }
-                if !self.is_sound(id, location) {
-                    self.note_damaged(id);
+                if let Err(SliceError::Damaged { .. }) = self.read_back(id, location.len) {
                     scrubbed.damaged.push(id);
                 }
                 scrubbed.slices += 1;
@@ -68,16 +69,30 @@ impl SliceStore {
         })
     }
 
-    /// Whether a slice can be read back whole. A read error counts as damage.
-    fn is_sound(&self, id: SliceId, location: Location) -> bool {
-        if direct::read(&self.files.path(location.segment), id, location, &self.buffers).is_some() {
-            return true;
+    /// Reads a whole slice from the disk, past the page cache. Fails if the slice is shorter than `len`. Any read error
+    /// counts as damage, unless this process lacks descriptors or memory.
+    pub fn read_back(&self, id: SliceId, len: u32) -> Result<Summed, SliceError> {
+        let location = self.locate_range(id, 0, len)?;
+        let path = self.files.path(location.segment);
+        if let Some(whole) = direct::read(&path, id, location, &self.buffers) {
+            return Ok(whole);
         }
         let read = self.files.get(location.segment).and_then(|file| {
-            // The bytes have to come from the disk, and not from memory.
             drop_pages(&file, location.offset(), HEADER_MAX as u64 + record::room(location.len));
             read_record(read_up_to, &file, id, location, 0, location.len)
         });
-        matches!(read, Ok(Ok(_))) || self.location(id) != Some(location)
+        let part = match read {
+            Ok(Ok(whole)) => return Ok(whole),
+            _ if self.location(id) != Some(location) => return Err(SliceError::Missing { id }),
+            Err(error) if is_shortage(&error) => return Err(SliceError::io("read", &path)(error)),
+            Ok(Err(part)) => part,
+            Err(_) => Part::Sector,
+        };
+        self.note_damaged(id);
+        Err(SliceError::Damaged { id, part, path })
     }
+}
+
+fn is_shortage(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
 }

@@ -24,7 +24,7 @@ fn find(node: &Path, piece: &[u8]) -> Option<(PathBuf, u64)> {
     })
 }
 
-fn flip(path: &Path, at: u64) {
+pub(super) fn flip(path: &Path, at: u64) {
     let file = File::options().read(true).write(true).open(path).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).unwrap();

@@ -1,8 +1,8 @@
 //! `baton fsck --deep` on a cluster that is damaged, busy or silent.
 
-use super::bad_disks::Contents;
+use super::bad_disks::{Contents, flip};
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, eventually};
+use baton_tests::harness::{Cluster, ThinDisk, eventually, random};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -21,6 +21,22 @@ fn a_deep_check_finds_a_damaged_replica() {
     let (victim, _) = damage_follower(&cluster);
     let said = cluster.deep_check(&[]).expect_err("18 pieces are damaged");
     assert!(said.contains(&format!("node {victim}'s replica of slice")) && said.contains("is damaged"), "{said}");
+}
+
+#[test]
+fn a_deep_check_reads_the_disk_and_not_the_page_cache() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let cluster = Cluster::start_in(&[disk.path().join("node")]);
+    let (mount, bytes) = (cluster.mount(), random(1, 1_000_000));
+    std::fs::write(mount.path("file"), &bytes).unwrap();
+    mount.sync();
+    cluster.deep_check(&[]).unwrap();
+    assert!(std::fs::read(cluster.mount().path("file")).unwrap() == bytes);
+    let image = std::fs::read(disk.image()).unwrap();
+    let at = image.windows(16).position(|window| window[0] == bytes[0] && *window == bytes[..16]).unwrap();
+    flip(&disk.image(), at as u64);
+    let said = cluster.deep_check(&[]).expect_err("the disk has other bytes than the page cache");
+    assert!(said.contains("is damaged"), "{said}");
 }
 
 /// No check comes before this one, because the node would then repair the damage by itself.
