@@ -114,8 +114,8 @@ impl Locks {
         self.forget_broken(calls)
     }
 
-    /// Returns the calls that end the locks of a closed file, if the kernel has given its owner's number to the file of
-    /// this call. The release of the closed one may still wait for reads. A new `flock` replaces the old one anyway.
+    /// Returns the unlocks for a closed file whose owner number the kernel has reused for this call. The closed file's
+    /// release may come later. A new `flock` replaces the old one anyway, and a lock of unknown kind may be a process's.
     pub(super) fn end_before(&mut self, call: &Call) -> Vec<Call> {
         let Call::Lock { ino, owner, kind: kind @ LockKind::OpenFile, handle, .. } = *call else { return Vec::new() };
         let closed = self.holders.get(&(ino, owner, kind)).map(|held| held.through).filter(|other| *other != handle);
