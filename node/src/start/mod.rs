@@ -12,6 +12,7 @@
 //! ```
 
 mod data;
+mod descriptors;
 mod entrances;
 mod error;
 mod links;
@@ -64,6 +65,7 @@ pub fn start_on(
     links: Links,
     bulk: tokio::runtime::Handle,
 ) -> Result<Node, NodeError> {
+    descriptors::raise_limit();
     let opened = open(config)?;
     let (tell_ready, ready) = std::sync::mpsc::channel();
     let asked_to_stop = Arc::new(AtomicBool::new(false));

@@ -4,10 +4,12 @@ use super::hostile::{call, connect};
 use super::site::Site;
 use baton_proto::connection::Credentials;
 use baton_proto::keys::{GuestKey, Invitation};
-use baton_tests::harness::{Cluster, folder, operator};
+use baton_tests::harness::{Cluster, Process, baton, folder, operator};
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::Command;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tonic::Code;
 
 /// Returns every method in the `.proto` files, so that a new one is attacked without anybody thinking of it.
@@ -25,6 +27,21 @@ fn methods() -> Vec<String> {
     }
     methods.sort();
     methods
+}
+
+/// Strangers' handshakes would use up a low limit, and the node would stop at the next file of its log.
+#[test]
+fn a_node_raises_its_limit_of_open_files_and_warns_of_a_low_one() {
+    let mut command = Command::new("prlimit");
+    command.arg("--nofile=64:512").arg(baton().get_program());
+    command.args(["node", "--listen", "127.0.0.1:0", "--metrics", "none", "--id", "1", "--peers", "1=127.0.0.1:1"]);
+    command.arg("--data").arg(folder("node"));
+    let mut node = Process::start("node", command);
+    node.wait_for_line("node 1 listens", Duration::from_secs(60));
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", node.id())).unwrap();
+    let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).unwrap();
+    assert_eq!(Vec::from_iter(files.split_whitespace()), ["512", "512", "files"]);
+    assert!(node.said().contains("may open only 512 files"), "{}", node.said());
 }
 
 #[test]
