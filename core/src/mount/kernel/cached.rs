@@ -63,12 +63,14 @@ impl Kernel {
         }
     }
 
-    /// Notes that a program closed a file that it had open for writing.
+    /// Notes that a program closed a file that it had open for writing. Recalls may have passed over mapped pages, so these
+    /// go with the last writer even if the mount has a copy again.
     pub(crate) fn writer_closed(&mut self, ino: Ino, mount: &mut Context<'_>) {
-        if !mount.programs.handles.write(ino) {
+        let is_last = !mount.programs.handles.write(ino);
+        if is_last {
             self.writes.have_returned(ino);
         }
-        if !mount.copies.cache.holds(&Object::Whole(ino)) {
+        if is_last && self.pages.is_mapped(ino) || !mount.copies.cache.holds(&Object::Whole(ino)) {
             self.pages.forget(ino, mount.programs, mount.out);
         }
     }

@@ -187,8 +187,8 @@ impl Pages {
     }
 
     /// Whether a file's pages stay in the kernel though other mounts change the file: the kernel is writing mapped
-    /// ones, and no program's `read` shows the others.
+    /// ones, and no program's `read` shows the others. The kernel writes them all before it releases the last writer.
     pub(super) fn keeps_mapped(&self, ino: Ino, programs: Programs<'_>) -> bool {
-        self.is_mapped(ino) && !programs.handles.show_pages(ino)
+        self.is_mapped(ino) && programs.handles.write(ino) && !programs.handles.show_pages(ino)
     }
 }

@@ -280,6 +280,7 @@ fn a_file_that_another_mount_changed_a_moment_ago_shows_no_pages() {
 #[test]
 fn the_kernel_is_not_told_to_forget_pages_that_it_is_writing() {
     let mut s = with_a_page();
+    s.opens(true);
     s.writes_back();
     s.out.clear();
     s.says(ToMount::Recall(vec![WHOLE]));
@@ -292,6 +293,8 @@ fn the_kernel_is_not_told_to_forget_pages_that_it_is_writing() {
     // Some time after the last write, the file is treated like all others.
     s.out.clear();
     s.wait(41_000_000);
+    // A writer's pages also stay while the node is silent.
+    s.says(ToMount::Lease { sent: s.now, lasts: 1_000_000, date: TODAY, delegates: false });
     assert_eq!(s.forgets_pages(), [page(0)]);
     s.reads(8192);
     assert_eq!(s.forgets_pages(), [page(8192)]);
@@ -301,13 +304,15 @@ fn the_kernel_is_not_told_to_forget_pages_that_it_is_writing() {
 #[test]
 fn pages_that_the_kernel_turns_out_to_write_stay_until_it_wrote_them_all() {
     let mut s = with_a_page();
+    let (_, writer) = s.opens(true);
     s.says(ToMount::Recall(vec![WHOLE]));
     let told = std::mem::take(&mut s.out);
     s.writes_back();
     s.out = told;
     assert_eq!(s.forgets_pages(), []);
+    s.done(1);
     s.out.clear();
-    s.wait(41_000_000);
+    s.call(Call::Release(writer));
     assert_eq!(s.forgets_pages(), [page(0)]);
 }
 

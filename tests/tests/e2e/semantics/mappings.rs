@@ -53,6 +53,27 @@ def synced(name, file, there):
     }
 }
 
+/// The kernel releases a file after `close` has returned, so the test allows a moment. The pages used to stay for 40 s.
+#[test]
+fn a_file_that_was_built_through_a_mapping_follows_other_mounts_after_its_close() {
+    let script = r#"
+with open("index", "w+b") as file:
+    file.truncate(8192)
+    with mmap.mmap(file.fileno(), 8192) as built:
+        built[:3] = b"old"
+served = mmap.mmap(os.open("index", os.O_RDONLY), 8192, prot=mmap.PROT_READ)
+assert served[:3] == b"old"
+os.pwrite(os.open(f"{sys.argv[1]}/index", os.O_WRONLY), b"new", 0)
+until = time.monotonic() + 10
+while served[:3] != b"new":
+    assert time.monotonic() < until, "the mapping has old bytes"
+    time.sleep(0.01)
+"#;
+    for durable in ["fsync", "op"] {
+        run(durable, script);
+    }
+}
+
 #[test]
 fn a_new_file_is_truncated_while_a_mapped_page_is_dirty() {
     let script = r#"
