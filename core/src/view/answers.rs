@@ -19,23 +19,32 @@ pub(crate) struct Asking<'v> {
     scan: RefCell<Option<Scan>>,
 }
 
+/// The reason why a question has no answer yet.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Blocked {
+    /// Other sessions must return these objects first.
+    Delegated(Vec<Ino>),
+    /// A file handle names a number that another session has reserved. The object may be in that session's journal.
+    Reserved,
+}
+
 impl<'v> Asking<'v> {
     pub(crate) fn new(view: &'v View, session: Option<SessionId>) -> Asking<'v> {
         Asking { view, session, foreign: RefCell::default(), scan: RefCell::default() }
     }
 
-    /// Returns the answer, or the objects that must be returned first. `keys` counts the keys that were read.
-    pub(crate) fn answer(self, cred: &Cred, query: &Query, keys: &mut usize) -> Result<Reply, Vec<Ino>> {
+    /// Returns the answer. `keys` counts the keys that were read.
+    pub(crate) fn answer(self, cred: &Cred, query: &Query, keys: &mut usize) -> Result<Reply, Blocked> {
         self.answer_from(&self, cred, query, keys)
     }
 
-    /// Returns the answer and the facts that it rests on, or the objects that must be returned first.
+    /// Returns the answer and the facts that it rests on.
     pub(crate) fn with_facts(
         self,
         cred: &Cred,
         query: &Query,
         keys: &mut usize,
-    ) -> Result<(Reply, Vec<Fact>), Vec<Ino>> {
+    ) -> Result<(Reply, Vec<Fact>), Blocked> {
         let recording = Recording::new(&self);
         Ok((self.answer_from(&recording, cred, query, keys)?, recording.facts(query)))
     }
@@ -48,19 +57,22 @@ impl<'v> Asking<'v> {
         recording.is_all_of_objects().then(|| (reply, recording.facts(query)))
     }
 
-    fn answer_from(&self, store: &impl Store, cred: &Cred, query: &Query, keys: &mut usize) -> Result<Reply, Vec<Ino>> {
+    fn answer_from(&self, store: &impl Store, cred: &Cred, query: &Query, keys: &mut usize) -> Result<Reply, Blocked> {
         self.scan.replace(matches!(query, Query::ReadDir(list) if list.attrs).then(Scan::default));
         let mut txn = Txn::new(store, Stamp::default());
         let outcome = run(self.view, &mut txn, cred, query);
         *keys += txn.keys();
-        let mut foreign = self.foreign.take();
-        // A file handle may name an object that is still only in its maker's journal.
-        if let (Query::Lookup(Lookup { dir: ino, name: LookupName::Dot }), []) = (query, &foreign[..])
+        let foreign = self.foreign.take();
+        if !foreign.is_empty() {
+            return Err(Blocked::Delegated(foreign));
+        }
+        // An object of another session would have been noted above, if the state had it.
+        if let Query::Lookup(Lookup { dir: ino, name: LookupName::Dot }) = query
             && self.view.delegations.holder(*ino).is_some_and(|holder| Some(holder) != self.session)
         {
-            foreign.push(*ino);
+            return Err(Blocked::Reserved);
         }
-        if foreign.is_empty() { Ok(reply_of(outcome, self.view)) } else { Err(foreign) }
+        Ok(reply_of(outcome, self.view))
     }
 }
 

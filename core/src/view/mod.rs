@@ -22,7 +22,7 @@ mod shared;
 #[cfg(test)]
 mod testing;
 
-pub(crate) use answers::{Asking, disks_together};
+pub(crate) use answers::{Asking, Blocked, disks_together};
 pub use base::{Base, Freeze};
 pub use layers::Changes;
 pub use locks::{BrokenRow, Clients, LockList, LockRow};

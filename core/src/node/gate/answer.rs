@@ -3,7 +3,6 @@
 use super::claims::are_being_listed;
 use super::questions::{Asker, Draft, Drafted, Question, Wants};
 use super::quota::Charged;
-use super::reserved::lacks_subject;
 use super::{Gate, Here, Outbox};
 use crate::meta::ops::BreakLocks;
 use crate::meta::{Answer, Fact, Query};
@@ -12,7 +11,7 @@ use crate::node::state::{Denied, Refusal};
 use crate::protocol::{Item, ToPeer};
 use crate::session::{Command, Reply, ToMount};
 use crate::types::{AccessChange, Cred, Errno, NodeId, Principal, SessionId};
-use crate::view::Asking;
+use crate::view::{Asking, Blocked};
 
 /// A question waits for tokens for at most this long.
 const TOKENS_WITHIN_US: u64 = 100_000;
@@ -203,8 +202,8 @@ impl Gate {
         let (reply, facts) = match answer {
             Ok(answer) => answer,
             Err(_) if matches!(asker, Asker::Mount { wants: Wants::Copies, .. }) => (IN_VAIN, Vec::new()),
-            Err(_) if lacks_subject(&question, here) => return self.reserved.wait(question, here.mono()),
-            Err(delegated) => return self.holders.block(question, &delegated, here, out),
+            Err(Blocked::Reserved) => return self.reserved.wait(question, here.mono()),
+            Err(Blocked::Delegated(inos)) => return self.holders.block(question, &inos, here, out),
         };
         send_answer(*asker, reply, facts, out);
     }
@@ -299,7 +298,7 @@ impl Gate {
     }
 
     /// Goes on with the lookups of reserved numbers whose wait is over.
-    pub(in crate::node) fn tick_reserved(&mut self, here: &Here, out: &mut Outbox) {
+    pub(super) fn tick_reserved(&mut self, here: &Here, out: &mut Outbox) {
         let (found, missing) = self.reserved.tick(here);
         found.into_iter().for_each(|question| self.questions.wait(question));
         missing.iter().for_each(|question| send_answer(question.asker, Reply::Failed(Errno::ESTALE), Vec::new(), out));

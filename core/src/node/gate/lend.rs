@@ -20,7 +20,7 @@ use crate::meta::{Fact, Fault, Key, Query, Record, Store, Value};
 use crate::node::io::Conn;
 use crate::session::{Reply, ToMount};
 use crate::types::{Cred, Errno, Ino, Kind, Object, SessionId};
-use crate::view::Asking;
+use crate::view::{Asking, Blocked};
 use std::collections::BTreeSet;
 
 impl Gate {
@@ -86,14 +86,14 @@ impl Gate {
         Ok((reply, facts))
     }
 
-    /// Answers a question on the leader, with copies. The error names delegated objects that must be returned first.
+    /// Answers a question on the leader, with copies.
     pub(in crate::node) fn answer_with_copies(
         &mut self,
         (conn, session): (Conn, Option<SessionId>),
         (cred, query): (&Cred, &Query),
         here: &Here,
         out: &mut Outbox,
-    ) -> Result<(Reply, Vec<Fact>), Vec<Ino>> {
+    ) -> Result<(Reply, Vec<Fact>), Blocked> {
         let (reply, facts) = Asking::new(&here.state.read(), session).with_facts(cred, query, &mut out.load.keys)?;
         out.load.keys += facts.len();
         Ok((reply, self.lend(conn, facts, CopyUse::of(query), here)))

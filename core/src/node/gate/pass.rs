@@ -76,6 +76,7 @@ impl Gate {
         self.send_admitted_again(here, out);
         let files = self.tokens.sweep(&self.copies, here.consensus.config.tokens_kept, here.stamp(), now);
         self.recall_files(&files, here, out);
+        self.tick_reserved(here, out);
     }
 
     /// Handles the leader's renewal of this node's lease on its tokens. Mounts that had asked in vain for a lease get

@@ -26,12 +26,14 @@ impl Reserved {
 
     /// Returns the lookups whose objects have come, and those that have waited in vain.
     pub(super) fn tick(&mut self, here: &Here) -> (Vec<Question>, Vec<Question>) {
-        let over = self.0.extract_if(.., |(question, until)| here.mono() >= *until || !lacks_subject(question, here));
-        over.map(|(question, _)| question).partition(|question| !lacks_subject(question, here))
+        let found = self.0.extract_if(.., |(question, _)| !lacks_subject(question, here));
+        let found = found.map(|(question, _)| question).collect();
+        let missing = self.0.extract_if(.., |(_, until)| here.mono() >= *until);
+        (found, missing.map(|(question, _)| question).collect())
     }
 }
 
 /// Whether the state lacks the object that a question names.
-pub(super) fn lacks_subject(question: &Question, here: &Here) -> bool {
+fn lacks_subject(question: &Question, here: &Here) -> bool {
     question.query.subject().is_some_and(|ino| here.state.read().get(&Key::Inode(ino)) == Ok(None))
 }

@@ -129,7 +129,6 @@ impl Parts {
     pub(super) fn tick(&mut self, here: &mut Here, out: &mut Outbox) {
         self.gate.expire(here);
         self.gate.tick(here, out);
-        self.gate.tick_reserved(here, out);
         self.ask_for_sessions(here, out);
         self.settle_claims(here, out);
         self.gate.forget_lost_questions(here, out);
