@@ -49,6 +49,7 @@ pub use scan::{DamagedRange, OpenReport};
 pub use scrub::{ScrubPosition, Scrubbed};
 use segment::Unwritten;
 use std::collections::BTreeSet;
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, RwLock, RwLockWriteGuard};
 use tail::Tail;
@@ -149,7 +150,17 @@ impl SliceStore {
         }
         let read =
             self.files.get(location.segment).and_then(|file| read_record(read_up_to, &file, id, location, at, len));
-        match if_readable(read).map(|read| read.unwrap_or(Err(Part::Sector))) {
+        self.judge(id, location, if_readable(read).map(|read| read.unwrap_or(Err(Part::Sector))))
+    }
+
+    /// Returns the bytes of a read from this location, or the reason for its failure. Notes damage.
+    fn judge(
+        &self,
+        id: SliceId,
+        location: Location,
+        read: io::Result<Result<Summed, Part>>,
+    ) -> Result<Summed, SliceError> {
+        match read {
             Ok(Ok(bytes)) => Ok(bytes),
             // A slice that was deleted meanwhile reads as zeros, or has no file.
             _ if self.location(id) != Some(location) => Err(SliceError::Missing { id }),

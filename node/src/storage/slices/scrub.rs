@@ -73,26 +73,20 @@ impl SliceStore {
     /// counts as damage, unless this process lacks descriptors or memory.
     pub fn read_back(&self, id: SliceId, len: u32) -> Result<Summed, SliceError> {
         let location = self.locate_range(id, 0, len)?;
-        let path = self.files.path(location.segment);
-        if let Some(whole) = direct::read(&path, id, location, &self.buffers) {
+        if let Some(whole) = direct::read(&self.files.path(location.segment), id, location, &self.buffers) {
             return Ok(whole);
         }
         let read = self.files.get(location.segment).and_then(|file| {
             drop_pages(&file, location.offset(), HEADER_MAX as u64 + record::room(location.len));
             read_record(read_up_to, &file, id, location, 0, location.len)
         });
-        let part = match read {
-            Ok(Ok(whole)) => return Ok(whole),
-            _ if self.location(id) != Some(location) => return Err(SliceError::Missing { id }),
-            Err(error) if is_shortage(&error) => return Err(SliceError::io("read", &path)(error)),
-            Ok(Err(part)) => part,
-            Err(_) => Part::Sector,
-        };
-        self.note_damaged(id);
-        Err(SliceError::Damaged { id, part, path })
+        self.judge(id, location, read.or_else(as_damage))
     }
 }
 
-fn is_shortage(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+fn as_damage(error: io::Error) -> io::Result<Result<Summed, Part>> {
+    match Errno::from_io_error(&error) {
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
+        _ => Ok(Err(Part::Sector)),
+    }
 }
