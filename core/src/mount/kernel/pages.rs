@@ -181,9 +181,14 @@ impl Pages {
         self.mapped.insert(ino, now);
     }
 
-    /// Treats files like all others again when their mapped pages were last written long ago.
-    pub(super) fn tick_mapped(&mut self, now: u64) {
-        self.mapped.retain(|_, written| *written + MAPPED_US > now);
+    /// Treats files like all others again when their mapped pages were last written long ago. Recalls may have
+    /// passed over their pages, so these go even if the mount has a copy again.
+    pub(super) fn tick_mapped(&mut self, now: u64, programs: Programs<'_>, out: &mut Vec<Output>) {
+        let over = self.mapped.iter().filter(|(_, written)| *written + MAPPED_US <= now);
+        for ino in Vec::from_iter(over.map(|(ino, _)| *ino)) {
+            self.mapped.remove(&ino);
+            self.forget(ino, programs, out);
+        }
     }
 
     /// Whether a file's pages stay in the kernel though other mounts change the file: the kernel is writing mapped

@@ -300,6 +300,24 @@ fn the_kernel_is_not_told_to_forget_pages_that_it_is_writing() {
     assert_eq!(s.forgets_pages(), [page(8192)]);
 }
 
+#[test]
+fn mapped_pages_that_a_recall_has_passed_over_go_though_a_new_copy_is_in_use() {
+    let mut s = with_a_page();
+    s.opens(true);
+    s.writes_back();
+    s.says(ToMount::Recall(vec![WHOLE]));
+    s.forgot(WHOLE, true);
+    s.done(1);
+    s.out.clear();
+    s.learn(&stat(), of_file());
+    for _ in 0..82 {
+        s.says(ToMount::Lease { sent: s.now, lasts: 1_000_000, date: TODAY, delegates: false });
+        s.call(Call::Ask(stat()));
+        s.wait(500_000);
+    }
+    assert_eq!(s.forgets_pages(), [page(0)]);
+}
+
 /// The mount learns only from the first write that a program changed the file through a mapping.
 #[test]
 fn pages_that_the_kernel_turns_out_to_write_stay_until_it_wrote_them_all() {
