@@ -5,11 +5,12 @@
 //! program has open, and [`Settle`] for extents below a file's covers. Each frees as much as one operation may.
 //!
 //! All other commands wait for these in the log, and every node's state store has to keep up. So each tick queues only
-//! commands that touch [`REAPED_KEYS`] keys together, and none before those of the last tick were applied.
+//! commands that touch [`REAPED_KEYS`] keys together, and none before those of the last tick were applied. With a
+//! backlog, a tick queues up to four times as much. That slows the programs down which remove files faster than they are freed.
 
 use crate::limits::{LOADED_KEYS, REAPED_KEYS, WAITING_CHANGES_SOON};
 use crate::meta::ops::{Reap, Settle};
-use crate::meta::{Fault, Key, Op, Store};
+use crate::meta::{Fault, Key, Op, Store, Value};
 use crate::node::here::Here;
 use crate::node::state::Waste;
 use crate::types::Ino;
@@ -18,6 +19,11 @@ use std::collections::{BTreeMap, VecDeque};
 /// About how many keys it takes to free an object, and each of its extents.
 const KEYS_OF_OBJECT: usize = 12;
 const KEYS_OF_EXTENT: usize = 4;
+/// The least room that an attribute takes in its object's list: `user.a`, and a zero.
+const XATTR_NAME_MIN: usize = 7;
+/// Each tick frees [`REAPED_KEYS`] more for so many objects that are due, up to [`EXTRA_SHARES_MAX`] times.
+const BACKLOG: usize = 8_192;
+const EXTRA_SHARES_MAX: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Reaping {
@@ -58,12 +64,13 @@ impl Reaping {
             return ops;
         }
         // If the state store lags, each tick still queues one command, so that the work comes to an end.
-        let most = if here.state.read().waiting() > WAITING_CHANGES_SOON { 1 } else { REAPED_KEYS };
+        let usual = if here.state.read().waiting() > WAITING_CHANGES_SOON { 1 } else { REAPED_KEYS };
+        let most = usual + REAPED_KEYS * EXTRA_SHARES_MAX.min(self.due.len() / BACKLOG);
         let mut keys = 0;
         while keys < most
             && let Some(((ino, waste), is_large)) = self.next()
         {
-            keys += KEYS_OF_OBJECT;
+            keys += KEYS_OF_OBJECT + keys_of_xattrs(ino, here);
             keys += if is_large { KEYS_OF_EXTENT * here.state.extents_at_once() } else { keys_of_extents(ino, here) };
             if !is_large {
                 self.due.remove(&(ino, waste));
@@ -119,4 +126,10 @@ fn keys_of_extents(ino: Ino, here: &Here) -> usize {
     let (from, to) = (Key::Extent(ino, 0), Key::Extent(Ino(ino.0 + 1), 0));
     let extents = here.state.read().range(&from, &to, here.state.extents_at_once()).unwrap_or_default();
     extents.iter().map(|(_, extent)| KEYS_OF_EXTENT + extent.extra_keys()).sum()
+}
+
+/// Returns the most keys that one command takes to free an object's extended attributes.
+fn keys_of_xattrs(ino: Ino, here: &Here) -> usize {
+    let Ok(Some(Value::Inode(inode))) = here.state.read().get(&Key::Inode(ino)) else { return 0 };
+    (inode.xattr_names as usize / XATTR_NAME_MIN).min(here.state.extents_at_once())
 }
