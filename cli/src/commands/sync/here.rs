@@ -191,7 +191,10 @@ fn thing(about: &Metadata, at: &Path) -> io::Result<Option<Thing>> {
     let (time, body) = if about.is_dir() {
         (0, if is_mount_point(at) { Body::MountPoint } else { Body::Folder })
     } else if about.is_file() {
-        (nanos, Body::File { size: about.len(), mark: mark(nanos, jiff::Timestamp::now()) })
+        // A fetched file has the tree's time, which may be just as new. The next change cannot get that time again.
+        let is_stamped = (about.ctime(), about.ctime_nsec()) == (about.mtime(), about.mtime_nsec());
+        let mark = if is_stamped { mark(nanos, jiff::Timestamp::now()) } else { nanos };
+        (nanos, Body::File { size: about.len(), mark })
     } else if about.is_symlink() {
         let Some(target) = gone_is_none(fs::read_link(at))? else { return Ok(None) };
         (nanos, Body::Link(target.into_os_string().into_vec()))
@@ -317,6 +320,15 @@ mod tests {
         assert_ne!(mark(changed, at(changed + TICK - 1)), mark(changed, at(changed + TICK)));
         assert_eq!(mark(changed, at(changed + TICK)), changed);
         assert_eq!(mark(changed, at(changed - 1)), changed, "a time in the future");
+    }
+
+    /// Otherwise the file would be sent back, and would replace one that a program is still writing in the tree.
+    #[test]
+    fn a_file_that_was_fetched_right_after_its_change_does_not_count_as_changed_here() {
+        let root = tempfile::tempdir().unwrap();
+        let (here, file) = (Here::new(root.path().to_owned()), File::create(root.path().join("log")).unwrap());
+        file.set_modified(std::time::SystemTime::now()).unwrap();
+        assert_eq!(here.look(b"log").unwrap(), here.look(b"log").unwrap());
     }
 
     #[test]
