@@ -2,7 +2,7 @@
 
 use super::replicas::Replicas;
 use crate::disk::OwnSlices;
-use baton_core::meta::{Fault, Key, SliceInfo, Value};
+use baton_core::meta::{Fault, Key, Value};
 use baton_core::mount::SliceFault;
 use baton_core::types::{NodeId, SessionId, SliceId};
 use baton_core::view::Reader;
@@ -34,27 +34,25 @@ pub(super) async fn verify(
     let mut read_back = Vec::new();
     for (key, value) in found {
         let (Key::Slice(id), Value::Slice(info)) = (key, value) else { continue };
-        if info.nodes.contains(&me) {
-            read_back.push(verify_replica(own, replicas, id, &info, mend).await);
+        if !info.nodes.contains(&me) {
+            continue;
+        }
+        // Programs go on meanwhile, so a slice may have been freed or moved since it was listed.
+        let is_still_here = || {
+            let now = reader.with_state(|state| state.get(&Key::Slice(id)))?;
+            Ok::<_, Fault>(matches!(now, Some(Value::Slice(now)) if now.nodes.contains(&me)))
+        };
+        let mut replica = VerifiedReplica { id, checksum: checksum_of(own, id, info.len).await, mended: false };
+        // A disk that does not answer may have a good replica, so it gets no new one to write.
+        if replica.checksum.is_err() && mend && !own.is_busy() && is_still_here()? {
+            replica.mended = replicas.replicate_here(id, info.len, &info.nodes).await.is_ok();
+            replica.checksum = checksum_of(own, id, info.len).await;
+        }
+        if replica.checksum.is_ok() || is_still_here()? {
+            read_back.push(replica);
         }
     }
     Ok((read_back, last.filter(|_| full)))
-}
-
-async fn verify_replica(
-    own: &OwnSlices,
-    replicas: &Replicas,
-    id: SliceId,
-    info: &SliceInfo,
-    mend: bool,
-) -> VerifiedReplica {
-    let checksum = checksum_of(own, id, info.len).await;
-    // A disk that does not answer may have a good replica, so it gets no new one to write.
-    if checksum.is_ok() || !mend || own.is_busy() {
-        return VerifiedReplica { id, checksum, mended: false };
-    }
-    let mended = replicas.replicate_here(id, info.len, &info.nodes).await.is_ok();
-    VerifiedReplica { id, checksum: checksum_of(own, id, info.len).await, mended }
 }
 
 async fn checksum_of(own: &OwnSlices, id: SliceId, len: u32) -> Result<u32, SliceFault> {
