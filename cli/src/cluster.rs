@@ -5,6 +5,7 @@
 //!
 //! A path in a mount of that cluster means its place in the tree. All other paths begin at the tree's root.
 
+use crate::commands::{admin, runtime};
 use crate::failure::Failure;
 use crate::poison::unpoisoned;
 use crate::{credentials, local_network, names, sockets};
@@ -13,7 +14,9 @@ use baton_core::types::SessionId;
 use baton_fs_mount::fuse::{MountPoint, mount_points};
 use baton_fs_mount::tree::{Tree, TreePath, Why};
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves};
+use baton_proto::v1::StatusRequest;
 use clap::Args;
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
@@ -94,9 +97,9 @@ impl Cluster {
 
     /// Connects to the cluster that a command with these paths means.
     pub(crate) fn connect(&self, typed: &[&OsStr]) -> Result<Connected, Failure> {
-        let mut mounts = mount_points();
+        let mounts = mount_points();
         let addresses = self.find(&mounts, typed, local_network::ANSWERED_WITHIN)?;
-        mounts.retain(|mount| mount.source.split(',').any(|address| addresses.iter().any(|ours| ours == address)));
+        let mounts = mounts_of(&addresses, mounts, typed)?;
         let name = names::command();
         let patience = Patience { soft: true, waits_for_transfers: true, ..Patience::default() };
         let client = Client::new(ClientOptions { client: name.clone(), patience });
@@ -135,8 +138,7 @@ impl Cluster {
         if let Some(told) = told {
             return names::addresses(&told);
         }
-        let typed = typed.iter().map(|path| absolute(path)).chain(std::env::current_dir());
-        if let Some((mount, _)) = typed.filter_map(|path| place_in(mounts, &path)).next() {
+        if let Some(mount) = meant(mounts, typed).next() {
             return names::addresses(&mount.source);
         }
         if let Some(socket) = sockets::find() {
@@ -217,6 +219,42 @@ impl Drop for Connected {
         self.client.say_goodbye();
         self.link.close();
     }
+}
+
+/// Returns the mounts in which these paths and the current folder lie.
+fn meant<'m>(mounts: &'m [MountPoint], typed: &[&OsStr]) -> impl Iterator<Item = &'m MountPoint> {
+    let paths = typed.iter().map(|path| absolute(path)).chain(std::env::current_dir());
+    paths.filter_map(|path| Some(place_in(mounts, &path)?.0))
+}
+
+/// Returns the mounts of the cluster at these addresses. A mount may name other nodes, or the same ones in another way.
+/// The nodes are asked about such a mount if the command's paths lie in it.
+fn mounts_of(addresses: &[String], mut mounts: Vec<MountPoint>, typed: &[&OsStr]) -> Result<Vec<MountPoint>, Failure> {
+    let is_named = |source: &str| source.split(',').any(|address| addresses.iter().any(|ours| ours == address));
+    let mut others = BTreeSet::new();
+    if !mounts.iter().all(|mount| is_named(&mount.source)) {
+        others.extend(meant(&mounts, typed).map(|mount| mount.source.clone()).filter(|source| !is_named(source)));
+    }
+    if !others.is_empty() {
+        let runtime = runtime()?;
+        others.retain(|source| runtime.block_on(is_same_cluster(addresses, source)) == Some(true));
+    }
+    mounts.retain(|mount| is_named(&mount.source) || others.contains(&mount.source));
+    Ok(mounts)
+}
+
+/// Whether a mount's source leads to the cluster at these addresses. Returns `None` if a side does not say.
+async fn is_same_cluster(addresses: &[String], source: &str) -> Option<bool> {
+    let status = async |addresses: &[String]| {
+        let ask = async { Some(admin(addresses).await.ok()?.status(StatusRequest {}).await.ok()?.into_inner()) };
+        tokio::time::timeout(PATIENCE, ask).await.ok()?
+    };
+    let (ours, theirs) = (status(addresses).await?, names::addresses(source).ok()?);
+    // The mount's first node may be down.
+    if ours.nodes.iter().any(|node| theirs.contains(&node.address) && !node.reachable) {
+        return Some(true);
+    }
+    Some(status(&theirs).await?.cluster? == ours.cluster?)
 }
 
 /// Waits a moment for a session, and returns whether there is one. Fails if the nodes refuse the client.

@@ -31,7 +31,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 /// Returns a client of the first node that answers.
-async fn admin(addresses: &[String]) -> Result<AdminClient<Channel>, Failure> {
+pub(crate) async fn admin(addresses: &[String]) -> Result<AdminClient<Channel>, Failure> {
     channel(addresses).await.map(AdminClient::new)
 }
 
@@ -94,7 +94,7 @@ fn mebibytes(text: &str) -> Option<u32> {
     scaled(['M', 'm'], 1).or_else(|| scaled(['G', 'g'], 1 << 10))
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Failure::io("start"))
 }
 

@@ -36,9 +36,12 @@ impl OnFiles for Cat {
         let mut out = super::progress::Stoppable(std::io::stdout().lock());
         each(&self.path, |typed| {
             let path = at.path(typed)?;
-            let found = at.tree.look(&path).map_err(cannot("read", &path))?;
-            if self.wait {
+            let look = || at.tree.look(&path).map_err(cannot("read", &path));
+            let (mut found, mut awaited) = (look()?, None);
+            // The writer may put a new file in the place of the one that it has open.
+            while self.wait && awaited.replace(found.ino) != Some(found.ino) {
                 wait_for_writers(at, &path, found.ino)?;
+                found = look()?;
             }
             let writers = Writers::look(at, found.ino);
             let mut read = || {

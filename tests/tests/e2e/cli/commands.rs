@@ -2,8 +2,8 @@
 //! test's name are those of the requirement that it shows.
 
 use baton_tests::harness::{
-    Cluster, Mount, Place, baton, catch, copy_program, eventually, is_root, need_fuse, number_from_env, ran_alone,
-    secret_of, sized,
+    Cluster, Mount, Place, baton, catch, copy_program, eventually, folder, is_root, need_fuse, number_from_env,
+    ran_alone, secret_of, sh, sized,
 };
 use rustix::process::Signal;
 use serde_json::Value;
@@ -468,4 +468,28 @@ fn cat_waits_for_a_writer_whose_mount_does_not_answer() {
          kill -CONT {pid}; echo > go; wait; cat got"
     ));
     assert_eq!(got, "half\nrest\n");
+}
+
+#[test]
+fn cat_reads_the_file_that_an_awaited_writer_has_put_in_the_place_of_its_own() {
+    let (place, mounted) = place("replaced");
+    let file = mounted.join("file");
+    let got = place.sh(&format!(
+        "mkfifo go; {{ echo old; touch opened; read line < go; echo new > {file:?}~; mv {file:?}~ {file:?}; }} > {file:?} &
+         until test -e opened; do sleep 0.1; done
+         baton cat --wait $T/file > got 2> said & until grep -qs waiting said || test -s got; do sleep 0.1; done
+         echo > go; wait; cat got"
+    ));
+    assert_eq!(got, "new\n");
+}
+
+#[test]
+fn a_path_in_a_mount_keeps_its_meaning_if_the_command_names_another_node() {
+    let (cluster, foreign) = (Cluster::start(), Cluster::start_in(&[folder("node")]));
+    let (place, mount) = (Place::new(&cluster, "named"), Mount::start(cluster.address(1)));
+    sh(mount.dir(), "mkdir sub; echo top > notes; echo below > sub/notes");
+    let cat = |address: &str| place.sh(&format!("cd {:?}; baton cat --cluster {address} notes", mount.path("sub")));
+    assert_eq!(cat(cluster.address(2)), "below\n");
+    place.sh(&format!("baton append --cluster {} notes foreign", foreign.address(1)));
+    assert_eq!(cat(foreign.address(1)), "foreign\n");
 }
