@@ -5,6 +5,7 @@ use super::error::{FUSE_DEVICE, MountError};
 use super::helper;
 use super::mountinfo::mount_at;
 use super::options::MountOptions;
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use rustix::io::Errno;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ pub(super) fn mountpoint(path: &Path, options: &MountOptions) -> Result<PathBuf,
     }
     let path = path.canonicalize().map_err(|error| unreachable_path(path, error))?;
     // With `nonempty`, a user may mount over another kind of file system on purpose.
-    match mount_at(&path) {
+    match mount_at(&path).filter(|_| may_be_mount_point(&path)) {
         Some(mount) if !options.nonempty || mount.is_ours() => {
             return Err(MountError::AlreadyMounted { path, kind: mount.kind, what: mount.source });
         }
@@ -27,6 +28,12 @@ pub(super) fn mountpoint(path: &Path, options: &MountOptions) -> Result<PathBuf,
         return Err(MountError::NotEmpty(path));
     }
     Ok(path)
+}
+
+/// Whether a path may lead to the top of a mount. The kernel also lists mounts that another one has hidden.
+fn may_be_mount_point(path: &Path) -> bool {
+    let Ok(found) = statx(CWD, path, AtFlags::STATX_DONT_SYNC, StatxFlags::empty()) else { return true };
+    !found.stx_attributes_mask.difference(found.stx_attributes).contains(StatxAttributes::MOUNT_ROOT)
 }
 
 /// Checks that this process can mount at all.

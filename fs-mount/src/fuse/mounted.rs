@@ -1,6 +1,7 @@
 //! Mounting and unmounting.
 
 use super::error::MountError;
+use super::mountinfo::Mount;
 use super::options::MountOptions;
 use super::{Adapter, Caller, Device, check, helper, mountinfo};
 use crate::poison::unpoisoned;
@@ -26,8 +27,8 @@ const RELEASED_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Mounted {
     path: PathBuf,
-    /// The number of the device, which tells this mount from a later one at the same path.
-    device: Option<String>,
+    /// The kernel's entry, which tells this mount from a later one at the same path.
+    listed: Option<Mount>,
     end: Arc<End>,
 }
 
@@ -41,8 +42,8 @@ struct End {
 /// Checks everything that can be known before mounting, and returns the mount point's canonical path. A dead Baton
 /// mount in the way is removed, because nobody can use it any more.
 pub fn prepare(mountpoint: &Path, options: &MountOptions) -> Result<PathBuf, MountError> {
-    while let Some(path) = mountinfo::dead_mount(mountpoint) {
-        Mounted { path: path.clone(), device: mountinfo::device_of(&path), end: Arc::default() }.detach()?;
+    while let Some((path, dead)) = mountinfo::dead_mount(mountpoint) {
+        Mounted { path: path.clone(), listed: Some(dead), end: Arc::default() }.detach()?;
         tracing::warn!("removed the dead mount at {}, whose process was killed", path.display());
     }
     let path = check::mountpoint(mountpoint, options)?;
@@ -70,8 +71,8 @@ pub fn mount<C: Caller>(
     caller
         .mounted(Device { file: device()?, root, expires_names, replies: Arc::downgrade(&sizes) as _ })
         .map_err(failed)?;
-    let number = mountinfo::device_of(&path);
-    if let Some(number) = number.clone() {
+    let listed = mountinfo::our_mount_at(&path);
+    if let Some(Mount { device: number, .. }) = listed.clone() {
         read_further_ahead(&number);
         inodes.set_place(path.clone(), number.clone());
         if let Some(group) = group_commit {
@@ -82,7 +83,7 @@ pub fn mount<C: Caller>(
     let told = end.clone();
     let serve = move || told.tell(session.run());
     std::thread::Builder::new().name("baton-fuse".into()).spawn(serve).map_err(failed)?;
-    Ok(Mounted { path, device: number, end })
+    Ok(Mounted { path, listed, end })
 }
 
 /// Lets the kernel read further ahead than its default of 128 KiB. Only root may do so; the mounts of others keep the
@@ -114,9 +115,7 @@ impl Mounted {
     /// then stays, and the caller can try again. Also fails while the file system is in use without this path: by a bind
     /// mount, or after `umount -l`.
     pub fn unmount(&self) -> Result<(), MountError> {
-        if !self.is_over() {
-            self.take_away(false)?;
-        }
+        self.take_away(false)?;
         if !self.end.is_told_within(RELEASED_WITHIN) {
             return Err(MountError::InUseElsewhere(self.path.clone()));
         }
@@ -125,39 +124,35 @@ impl Mounted {
 
     /// Removes the mount from its path now. Files that are still open work until they are closed.
     pub fn detach(&self) -> Result<(), MountError> {
-        if self.is_over() { Ok(()) } else { self.take_away(true) }
+        self.take_away(true)
     }
 
-    /// Whether this mount is gone. Another program may have unmounted it, and mounted something else in its place.
-    fn is_over(&self) -> bool {
-        self.end.is_told_within(Duration::ZERO)
-            || self.device.is_none()
-            || mountinfo::device_of(&self.path) != self.device
-    }
-
+    /// Does nothing if this mount is gone. Another program may have unmounted it, and mounted something else in its place.
     fn take_away(&self, lazily: bool) -> Result<(), MountError> {
-        let done = if helper::is_root() { self.umount(lazily) } else { self.ask_helper(lazily) };
+        let listed = self.listed.as_ref().filter(|_| !self.end.is_told_within(Duration::ZERO));
+        let Some(path) = listed.and_then(Mount::path_now) else { return Ok(()) };
+        let done = if helper::is_root() { umount(&path, lazily) } else { ask_helper(&path, lazily) };
         match done {
             Ok(()) => Ok(()),
-            Err(error) if Errno::from_io_error(&error) == Some(Errno::BUSY) => Err(MountError::Busy(self.path.clone())),
-            Err(source) => Err(MountError::Unmount { path: self.path.clone(), source }),
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::BUSY) => Err(MountError::Busy(path)),
+            Err(source) => Err(MountError::Unmount { path, source }),
         }
     }
+}
 
-    fn umount(&self, lazily: bool) -> io::Result<()> {
-        let how = if lazily { UnmountFlags::DETACH } else { UnmountFlags::empty() };
-        Ok(rustix::mount::unmount(&self.path, how)?)
-    }
+fn umount(path: &Path, lazily: bool) -> io::Result<()> {
+    let how = if lazily { UnmountFlags::DETACH } else { UnmountFlags::empty() };
+    Ok(rustix::mount::unmount(path, how)?)
+}
 
-    fn ask_helper(&self, lazily: bool) -> io::Result<()> {
-        let how = if lazily { "-uz" } else { "-u" };
-        let output = Command::new(helper::helper()).arg(how).arg("--").arg(&self.path).output()?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        match output.status.success() {
-            true => Ok(()),
-            false if said.contains("busy") => Err(Errno::BUSY.into()),
-            false => Err(io::Error::other(said.trim().to_owned())),
-        }
+fn ask_helper(path: &Path, lazily: bool) -> io::Result<()> {
+    let how = if lazily { "-uz" } else { "-u" };
+    let output = Command::new(helper::helper()).arg(how).arg("--").arg(path).output()?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    match output.status.success() {
+        true => Ok(()),
+        false if said.contains("busy") => Err(Errno::BUSY.into()),
+        false => Err(io::Error::other(said.trim().to_owned())),
     }
 }
 

@@ -2,12 +2,13 @@
 
 use super::source::Source;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use rustix::fs::{AtFlags, Mode, OFlags, StatxFlags, open, statx};
 use rustix::io::Errno;
 use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -17,8 +18,9 @@ const MOUNTINFO: &str = "/proc/self/mountinfo";
 /// A line of /proc/self/mountinfo.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mount {
+    id: u64,
     /// The device's number, as `major:minor`.
-    device: String,
+    pub(super) device: String,
     /// The part of the file system that is mounted.
     root: OsString,
     at: OsString,
@@ -31,15 +33,24 @@ impl Mount {
         self.kind == "fuse.baton"
     }
 
+    /// Returns the path that this mount has now, unless it is gone or another one lies on it. The path changes if a
+    /// folder above is renamed.
+    pub(super) fn path_now(&self) -> Option<PathBuf> {
+        let all = std::fs::read(MOUNTINFO).ok()?;
+        let path = PathBuf::from(mounts(&all).find(|mount| (mount.id, &mount.device) == (self.id, &self.device))?.at);
+        mounted_at(&all, &path).filter(|topmost| topmost.id == self.id).map(|_| path)
+    }
+
     fn parse(line: &[u8]) -> Option<Mount> {
         let text = |field: &[u8]| unescape(field).to_string_lossy().into_owned();
         let mut fields = line.split(|b| *b == b' ');
-        let device = text(fields.nth(2)?);
+        let id = text(fields.next()?).parse().ok()?;
+        let device = text(fields.nth(1)?);
         let root = unescape(fields.next()?);
         let at = unescape(fields.next()?);
         // After the mount's options come any number of tags, a dash, and then the kind.
         fields.find(|field| *field == b"-")?;
-        Some(Mount { device, root, at, kind: text(fields.next()?), source: text(fields.next()?) })
+        Some(Mount { id, device, root, at, kind: text(fields.next()?), source: text(fields.next()?) })
     }
 }
 
@@ -143,21 +154,24 @@ fn unescape(field: &[u8]) -> OsString {
     OsString::from_vec(out)
 }
 
-/// Returns the canonical path of a Baton mount without a process, if there is one at this path.
-pub(super) fn dead_mount(path: &Path) -> Option<PathBuf> {
-    let error = std::fs::metadata(path).err()?;
-    if Errno::from_io_error(&error) != Some(Errno::NOTCONN) {
-        return None;
-    }
-    // The path itself cannot be resolved, only its parent.
-    let path = std::path::absolute(path).ok()?;
-    let path = path.parent()?.canonicalize().ok()?.join(path.file_name()?);
-    device_of(&path).map(|_| path)
+/// Returns a Baton mount without a process, and its canonical path, if this path leads to one.
+pub(super) fn dead_mount(path: &Path) -> Option<(PathBuf, Mount)> {
+    // The kernel opens a mount point in this way without a request.
+    let top = open(std::path::absolute(path).ok()?, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
+    let path = std::fs::read_link(format!("/proc/self/fd/{}", top.as_raw_fd())).ok()?;
+    let mount = our_mount_at(&path)?;
+    // A plain `stat` would be answered from the kernel's cache for up to a second after the end of the process.
+    let outcome = statx(&top, "", AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC, StatxFlags::BASIC_STATS);
+    matches!(outcome, Err(Errno::NOTCONN | Errno::CONNABORTED)).then_some((path, mount))
+}
+
+pub(super) fn our_mount_at(path: &Path) -> Option<Mount> {
+    mount_at(path).filter(Mount::is_ours)
 }
 
 /// Returns the device number of the Baton mount at a path.
 pub(super) fn device_of(path: &Path) -> Option<String> {
-    mount_at(path).filter(Mount::is_ours).map(|mount| mount.device)
+    our_mount_at(path).map(|mount| mount.device)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Commands as a person at the terminal meets them: their messages, their exit codes, and the things that they leave behind.
 
 use baton_tests::harness::{
-    Cluster, Mount, Process, baton, eventually, folder, free_address, need_fuse, sh, sized, try_sh,
+    Cluster, Mount, Process, baton, eventually, folder, free_address, is_root, need_fuse, sh, sized, try_sh,
 };
 use rustix::process::Signal;
 use std::net::TcpListener;
@@ -85,16 +85,51 @@ fn a_mount_that_is_ended_at_any_moment_leaves_no_mount_point() {
 #[test]
 fn a_dead_mount_is_removed_by_the_next_one() {
     let (cluster, _) = cluster();
-    let at = folder("point");
-    let mut mount = begin_mount(cluster.address(1), &at);
+    let (at, link) = (folder("point"), folder("links").join("point"));
+    std::os::unix::fs::symlink(&at, &link).unwrap();
+    for named in [&at, &link] {
+        let mut mount = ready_mount(cluster, named);
+        // The kernel answers the next `stat` by itself, also after the kill.
+        sh(&at, "stat . . . .");
+        mount.kill();
+        let mount = ready_mount(cluster, named);
+        assert!(std::fs::read_dir(&at).is_ok());
+        ends_and_leaves_no_mount(mount, &at);
+    }
+}
+
+fn ready_mount(cluster: &Cluster, at: &Path) -> Process {
+    let mut mount = begin_mount(cluster.address(1), at);
     mount.wait_for_line("ready", Duration::from_secs(30));
-    mount.kill();
-    assert!(std::fs::metadata(&at).is_err(), "a dead mount");
-    let mut mount = begin_mount(cluster.address(1), &at);
-    mount.wait_for_line("ready", Duration::from_secs(30));
-    assert!(std::fs::metadata(&at).is_ok());
+    mount
+}
+
+#[track_caller]
+fn ends_and_leaves_no_mount(mut mount: Process, at: &Path) {
     mount.signal(Signal::TERM);
-    assert!(mount.wait_for_end(Duration::from_secs(10)).success() && !is_mounted(&at), "{}", mount.said());
+    assert!(mount.wait_for_end(Duration::from_secs(10)).success() && !is_mounted(at), "{}", mount.said());
+}
+
+#[test]
+fn a_mount_is_removed_though_a_folder_above_it_was_renamed() {
+    let here = folder("above");
+    sh(&here, "mkdir -p old/point");
+    let mount = ready_mount(&cluster().0, &here.join("old/point"));
+    sh(&here, "mv old new");
+    ends_and_leaves_no_mount(mount, &here.join("new/point"));
+}
+
+#[test]
+fn a_hidden_mount_at_the_same_path_is_not_in_the_way() {
+    if !is_root() {
+        return;
+    }
+    let here = folder("hidden");
+    sh(&here, "mkdir -p over/point; mount -t tmpfs x over/point; mount -t tmpfs y over; mkdir over/point");
+    let mut mount = ready_mount(&cluster().0, &here.join("over/point"));
+    mount.signal(Signal::TERM);
+    assert!(mount.wait_for_end(Duration::from_secs(10)).success(), "{}", mount.said());
+    sh(&here, "umount over over/point");
 }
 
 /// Returns the processes that were started with this word.
