@@ -56,6 +56,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         let is_squashed = self.caller.squashes_root();
         let who = if is_squashed { who(request) } else { who(request).as_kernel() };
         let (root, moves, call) = (self.root, self.moves.clone(), ask(lookup.clone()));
+        let by_name = matches!(lookup.name, LookupName::Name(_));
         let done = move |result, kept: Kept| {
             if kept.has_moved
                 && !is_squashed
@@ -63,7 +64,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
             {
                 moves.note(who, lookup, directory.ino);
             }
-            match root.instead_of(&result) {
+            match root.instead_of(by_name, &result) {
                 Some(other) => answer::found(reply, other, Kept::default()),
                 None => answer::found(reply, result, kept),
             }

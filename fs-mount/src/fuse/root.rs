@@ -43,9 +43,12 @@ impl Root {
 
     /// Returns the answer that the kernel gets in place of a lookup's, if they differ. Programs that open files by
     /// handles, such as NFS servers, walk upwards: to the top folder, or past it from a folder that was moved out.
-    pub(super) fn instead_of(self, result: &Result<Done, Errno>) -> Option<Result<Done, Errno>> {
+    ///
+    /// A name leads to the top folder only if that was moved below a directory that the kernel still has below it.
+    pub(super) fn instead_of(self, by_name: bool, result: &Result<Done, Errno>) -> Option<Result<Done, Errno>> {
         match result {
             _ if self.0 == Ino::ROOT => None,
+            Ok(Done::Answer(Answer::Attr(attr))) if attr.ino == self.0 && by_name => Some(Err(Errno::ELOOP)),
             Ok(Done::Answer(Answer::Attr(attr))) if attr.ino == self.0 => {
                 Some(Ok(Done::Answer(Answer::Attr(Attr { ino: Ino::ROOT, ..attr.clone() }))))
             }

@@ -1,6 +1,8 @@
 //! Sub-folders as the roots of mounts, and the helper of mount(8). `deploy/check/install` tries fstab and systemd.
 
 use baton_tests::harness::{Cluster, Mount, baton, folder, is_root, sh, try_sh, with_baton};
+use rustix::fs::{AtFlags, statat};
+use rustix::io::Errno;
 use rustix::process::Signal;
 use std::fs::File;
 use std::time::Duration;
@@ -28,6 +30,17 @@ fn a_sub_folder_is_mounted_and_its_caches_are_never_old() {
         let refused = try_sh(&folder("mnt"), &format!("{baton}baton mount $BATON_CLUSTER:{wrong} ."));
         assert!(refused.code == Some(1) && refused.err.contains(&format!("cannot mount {wrong}")), "{refused:?}");
     }
+}
+
+#[test]
+fn a_mounted_sub_folder_that_was_moved_below_its_own_open_directory_is_a_loop() {
+    let cluster = Cluster::start();
+    let whole = cluster.mount();
+    sh(whole.dir(), "mkdir -p top/d");
+    let part = Mount::start(&format!("{}:/top", cluster.addresses()));
+    let open = File::open(part.path("d")).unwrap();
+    sh(whole.dir(), "mv top/d d; mv top d/top");
+    assert_eq!(statat(&open, "top", AtFlags::empty()).err(), Some(Errno::LOOP));
 }
 
 #[test]
