@@ -161,6 +161,7 @@ impl Client {
     /// there is a mount.
     fn set_kernel(self: &Arc<Self>, device: Device) -> std::io::Result<()> {
         self.lock().set_expires_names(device.expires_names);
+        self.lock().set_top(device.root.0);
         let _already = self.kernel.set(Kernel::start(device, Arc::downgrade(self))?);
         Ok(())
     }

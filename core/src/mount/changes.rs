@@ -33,7 +33,7 @@ impl MountMachine {
         if let Some(ino) = op.changes_locks_of() {
             return self.change_locks(id, cred, op, ino);
         }
-        if self.delegations.reports_loss(&op, &self.copies) {
+        if self.delegations.reports_loss(&op, &self.copies, now) {
             return self.finish(id, Err(Errno::EIO));
         }
         let used = self.delegations.used_by(&op, &self.copies);
@@ -187,7 +187,7 @@ impl MountMachine {
             Call::Close(handle) => (self.handles.written_by(handle), Report::Close),
             _ => return None,
         };
-        if ino.is_some_and(|ino| self.delegations.losses.report(ino, report)) {
+        if ino.is_some_and(|ino| self.delegations.losses.report(ino, report, self.now)) {
             return Some(Err(Errno::EIO));
         }
         let waits = report == Report::Sync || ino.is_some() && self.delegations.durable == Durable::Close;

@@ -124,6 +124,11 @@ impl MountMachine {
         self.kernel.set_expires_names(expires);
     }
 
+    /// Sets the folder at the mount point. Its `fsync` reports every loss.
+    pub fn set_top(&mut self, folder: Ino) {
+        self.delegations.losses.top = Some(folder);
+    }
+
     pub fn set_caching(&mut self, caching: Caching) {
         self.copies.caching = caching;
         self.delegations.records.room = caching.bytes / 2;
@@ -421,7 +426,7 @@ impl MountMachine {
         }
         let is_open = self.handles.have(ino);
         if !is_open {
-            self.delegations.losses.closed(ino);
+            self.delegations.losses.closed(ino, self.now);
         }
         let own = self.locks.released(handle, ino, is_open);
         self.begin_own(own);
@@ -487,6 +492,7 @@ impl MountMachine {
     /// Ends the session and begins a new one. Commands under way may have happened or not, and their programs are told
     /// so.
     fn fenced(&mut self) {
+        self.delegations.losses.add_names(self.session.commands().ops().chain(self.journal.unsent()));
         let mut lost = BTreeSet::from_iter(self.session.end());
         lost.remove(&JOURNAL);
         let (unsaved, failing) = self.lose_journal();

@@ -173,7 +173,7 @@ fn forget_all(device: &Device, told: &Receiver<Forget>, names: Option<&Sender<Fo
 /// The mount's device. fuser can send notices, too, but does not tell whether the kernel knew the object.
 pub struct Device {
     pub(super) file: OwnedFd,
-    pub(super) root: Root,
+    pub(crate) root: Root,
     /// Whether this kernel can revalidate a cached name without dropping it first.
     pub(crate) expires_names: bool,
     pub(super) replies: Weak<dyn HeldReplies>,

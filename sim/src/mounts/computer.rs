@@ -432,6 +432,8 @@ impl Computer {
             && matches!(
                 act,
                 Act::Write { .. }
+                    | Act::Create { .. }
+                    | Act::Mkdir { .. }
                     | Act::Copy { .. }
                     | Act::CopyWithin { .. }
                     | Act::Sync { .. }

@@ -97,6 +97,7 @@ impl Delegations {
     /// Has unused objects returned, and the least recently used quarter if there are too many.
     pub(crate) fn sweep(&mut self, handles: &Handles, now: u64) {
         self.records.free_ended();
+        self.losses.tick(handles, now);
         if self.is_ending {
             return self.let_go(|_| true);
         }
@@ -233,7 +234,7 @@ mod tests {
         let orphan = Inode { nlink: 0, parent, ..world.inode(file) };
         delegations.records.keep([(Key::Inode(file), Some(Value::Inode(orphan)))], 0);
         delegations.end(&[file]);
-        assert_eq!([file, parent].map(|ino| delegations.losses.report(ino, Report::Sync)), [true, false]);
+        assert_eq!([file, parent].map(|ino| delegations.losses.report(ino, Report::Sync, 0)), [true, false]);
     }
 
     #[test]
@@ -246,6 +247,6 @@ mod tests {
         delegations.records.keep(records, 0);
         delegations.leave(&[top, sub, last]);
         delegations.end(&[last]);
-        assert!(delegations.losses.report(top, Report::Sync) && delegations.losses.report(top, Report::Rename));
+        assert!(delegations.losses.report(top, Report::Sync, 0) && delegations.losses.report(top, Report::Rename, 0));
     }
 }

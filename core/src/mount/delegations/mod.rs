@@ -140,7 +140,7 @@ impl Delegations {
     }
 
     /// Whether an operation fails, because it builds on changes that were lost.
-    pub(super) fn reports_loss(&mut self, op: &Op, copies: &Copies) -> bool {
+    pub(super) fn reports_loss(&mut self, op: &Op, copies: &Copies, now: u64) -> bool {
         let (inos, report) = match op {
             Op::Rename(rename) => {
                 (rename.sources().flat_map(|(dir, name)| self.found_by(dir, name, copies)).collect(), Report::Rename)
@@ -148,9 +148,11 @@ impl Delegations {
             Op::Link(link) => (vec![link.ino], Report::Link),
             Op::Write(write) => (vec![write.ino], Report::Write),
             Op::CopyRange(copy) => (vec![copy.to], Report::Write),
+            Op::Create(create) => return self.losses.report_name(create.dir, &create.name),
+            Op::Mkdir(mkdir) => return self.losses.report_name(mkdir.dir, &mkdir.name),
             _ => return false,
         };
-        inos.into_iter().any(|ino| self.losses.report(ino, report))
+        inos.into_iter().any(|ino| self.losses.report(ino, report, now))
     }
 
     /// Whether an operation copies a short file into a new one. Such files share no slices, and if the copy is refused,

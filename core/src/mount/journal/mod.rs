@@ -292,6 +292,10 @@ impl Journal {
         self.changed.forget_objects(self.applied);
     }
 
+    pub(super) fn unsent(&self) -> impl Iterator<Item = &Op> {
+        self.unsent.iter().map(|entry| &entry.op)
+    }
+
     /// Drops everything, because the session is over. Returns the objects whose changes may be lost, and the calls
     /// that waited here.
     pub(super) fn end(&mut self) -> (Vec<Ino>, Vec<CallId>) {

@@ -395,6 +395,58 @@ fn the_first_rename_of_a_file_with_lost_writes_fails_without_a_new_lookup_by_the
     }
 }
 
+/// `echo more >> file` would begin the file again, and the program would publish it without its first part.
+#[test]
+fn the_first_creation_of_a_lost_name_fails() {
+    let mut s = Script::with_a_new_file();
+    let mkdir = |text| Call::Do(Mkdir { dir: DIR, name: name(text), mode: 0o777 }.into());
+    let create = |name| {
+        let (exclusive, truncate, read, write) = (false, false, false, true);
+        Call::Create(Create { dir: DIR, name, mode: 0o666, exclusive, truncate, read, write })
+    };
+    let (name_made, new_name, how) = (name("made"), name("moved"), RenameHow::Replace);
+    for call in [
+        mkdir("stage"),
+        create(name_made.clone()),
+        Call::Do(Rename { dir: DIR, name: name_made, new_dir: DIR, new_name, how }.into()),
+        create(name("lock")),
+        Call::Do(Unlink { dir: DIR, name: name("lock") }.into()),
+    ] {
+        let call = s.call(call);
+        assert!(s.out.iter().any(|output| matches!(output, Output::Ahead(ahead) if *ahead == call)));
+    }
+    s.gone(1);
+    s.welcome(2);
+    let mut fails = |call: Call| {
+        s.out.clear();
+        let call = s.call(call);
+        s.outcomes() == [(call, Err(Errno::EIO))]
+    };
+    for call in [create(Name::first()), mkdir("stage"), create(name("moved"))] {
+        assert_eq!([fails(call.clone()), fails(call)], [true, false]);
+    }
+    assert!(!fails(create(name("made"))) && !fails(create(name("lock"))), "these names were gone anyway");
+}
+
+#[test]
+fn programs_that_sync_one_after_the_other_all_hear_of_a_loss() {
+    let mut s = Script::with_a_new_file();
+    s.gone(1);
+    s.welcome(2);
+    let fails = |s: &mut Script| {
+        s.out.clear();
+        let call = s.call(Call::Sync { ino: DIR });
+        s.mount.delegations.losses.closed(DIR, s.now);
+        s.outcomes() == [(call, Err(Errno::EIO))]
+    };
+    s.wait(5_000_000);
+    assert!(fails(&mut s));
+    s.wait(1_000_000);
+    assert!(fails(&mut s));
+    s.wait(1_000_000);
+    assert!(!fails(&mut s));
+}
+
 #[test]
 fn a_rename_that_waits_for_another_holder_fails_with_the_lost_writes() {
     let mut s = Script::with_a_new_file();

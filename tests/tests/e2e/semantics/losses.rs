@@ -17,10 +17,14 @@ use std::time::{Duration, Instant};
 /// Leaves the nodes stopped, and a write of `x`s in the mount's journal: a long write stays there until its slice is
 /// stored. Returns the file that was written, and a second open of it.
 fn stop_nodes_and_write(cluster: &mut Cluster, mount: &Mount) -> [File; 2] {
+    stop_nodes_and_write_to(cluster, mount, "file")
+}
+
+fn stop_nodes_and_write_to(cluster: &mut Cluster, mount: &Mount, name: &str) -> [File; 2] {
     // On a busy machine a lease may run out, and then the write waits.
     eventually("a write returns while all nodes are stopped", PATIENCE, || {
-        let mut file = held_file(cluster, mount, "file", OFlags::empty());
-        let second = File::open(mount.path("file")).unwrap();
+        let mut file = held_file(cluster, mount, name, OFlags::empty());
+        let second = File::open(mount.path(name)).unwrap();
         signal_all(cluster, Signal::STOP);
         let writer = std::thread::spawn(move || file.write_all(&[b'x'; 100_000]).map(|()| file));
         std::thread::sleep(Duration::from_millis(500));
@@ -31,6 +35,23 @@ fn stop_nodes_and_write(cluster: &mut Cluster, mount: &Mount) -> [File; 2] {
         writer.join().unwrap().unwrap().set_len(0).unwrap();
         None
     })
+}
+
+/// Lets the nodes go on while the holder is frozen, and reads its file elsewhere. The holder loses its write.
+fn read_past_frozen_holder(cluster: &mut Cluster, holder: &mut Mount, file: &Path) -> Vec<u8> {
+    holder.process().signal(Signal::STOP);
+    signal_all(cluster, Signal::CONT);
+    let began = Instant::now();
+    let seen = fs::read(file);
+    println!("the other mount waited for {:?}", began.elapsed());
+    holder.process().signal(Signal::CONT);
+    let seen = seen.unwrap();
+    assert!(seen.contains(&b'.') && !seen.contains(&b'x'));
+    seen
+}
+
+fn fails(outcome: io::Result<()>) -> bool {
+    outcome.is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO))
 }
 
 #[test]
@@ -134,16 +155,7 @@ fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
     let mut cluster = Cluster::start();
     let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
     let [mut file, second] = stop_nodes_and_write(&mut cluster, &a);
-    a.process().signal(Signal::STOP);
-    signal_all(&mut cluster, Signal::CONT);
-    let began = Instant::now();
-    let seen = fs::read(b.path("file"));
-    println!("the other mount waited for {:?}", began.elapsed());
-    a.process().signal(Signal::CONT);
-    let seen = seen.unwrap();
-    assert!(seen.contains(&b'.') && !seen.contains(&b'x'));
-
-    let fails = |outcome: io::Result<()>| outcome.is_err_and(|error| Errno::from_io_error(&error) == Some(Errno::IO));
+    let seen = read_past_frozen_holder(&mut cluster, &mut a, &b.path("file"));
     assert!(fails(file.sync_all()) && fails(second.sync_all()));
     assert!(fails(file.write_all(b"x")));
     // git tries a rename if the link fails.
@@ -154,6 +166,22 @@ fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
     eventually("the error is gone", PATIENCE, || File::open(a.path("file")).unwrap().sync_all().ok());
     a.process().signal(Signal::TERM);
     assert!(!a.process().wait_for_end(PATIENCE).success() && a.process().said().contains("may be lost"));
+}
+
+#[test]
+fn the_top_of_a_mounted_sub_folder_reports_a_loss_far_below() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let b = cluster.mount();
+    sh(b.dir(), "mkdir -p top/sub; touch top/sub/file");
+    let mut a = mount(&format!("{}:/top", cluster.addresses()), "fsync");
+    let _open = stop_nodes_and_write_to(&mut cluster, &a, "sub/file");
+    read_past_frozen_holder(&mut cluster, &mut a, &b.path("top/sub/file"));
+    assert!(fails(File::open(a.dir()).unwrap().sync_all()));
+    eventually("the error is gone", PATIENCE, || File::open(a.dir()).unwrap().sync_all().ok());
 }
 
 /// The kernel finds the old name before the loss, and sends the rename after it.
