@@ -446,6 +446,10 @@ impl Forgetting for Weak<Client> {
         self.upgrade()?.lock().begin_to_forget(ino, part)
     }
 
+    fn is_written(&self, ino: Ino) -> bool {
+        self.upgrade().is_some_and(|client| client.lock().is_open_for_writing(ino))
+    }
+
     fn forgot(&self, what: Forget, knew: bool) {
         if let Some(client) = self.upgrade() {
             client.drive(Input::Forgot { what, knew });

@@ -245,6 +245,10 @@ impl MountMachine {
         self.handles.written()
     }
 
+    pub fn is_open_for_writing(&self, ino: Ino) -> bool {
+        self.handles.write(ino)
+    }
+
     /// Whether an `fsync` of this file has to fail, because changes of it were lost.
     pub fn has_lost(&self, ino: Ino) -> bool {
         self.delegations.losses.has(ino, Report::Sync)

@@ -44,6 +44,9 @@ pub trait Forgetting: Send + Sync + 'static {
     /// this process, or `None` if the file's pages are to stay.
     fn begin_to_forget(&self, ino: Ino, part: Part) -> Option<Vec<Part>>;
 
+    /// Whether a program has a file open for writing, or has mapped it with that right.
+    fn is_written(&self, ino: Ino) -> bool;
+
     /// Reports that the kernel has carried out a notice, and whether the kernel knew the object. In a notice about
     /// pages, only the pages that stayed are left.
     fn forgot(&self, what: Forget, knew: bool);
@@ -61,10 +64,12 @@ pub(super) trait HeldReplies: Send + Sync {
 
 /// FUSE_EXPIRE_ONLY: the kernel keeps the name, and revalidates it before the next use.
 const EXPIRE_ONLY: u32 = 1;
-/// The bytes that one notice about pages covers. If a part of a file would need more than `STEPS_MAX` notices, each
-/// covers more. The steps are small because the kernel writes a changed page before forgetting it, and the mount should
+/// The bytes that one notice about pages covers.
+const STEP: u64 = 2 << 20;
+/// The same for a file that is open for writing. The kernel writes a changed page before forgetting it, and the mount should
 /// see the first such write before the next notice.
-const STEP: u64 = 4_096;
+const WRITTEN_STEP: u64 = 4_096;
+/// If a part of a file would need more notices, each covers more.
 const STEPS_MAX: u64 = 4_096;
 
 /// The kernel's reaction to a notice.
@@ -191,24 +196,24 @@ impl Device {
     /// Makes the kernel forget parts of a file, a little at a time. The kernel may have to write changed pages first.
     /// As soon as the mount sees such a write, the other pages stay in the kernel, and their parts are left in `parts`.
     fn tell_pages(&self, ino: Ino, parts: &mut Vec<Part>, mount: &impl Forgetting) -> Result<Did, Errno> {
-        while let Some((from, to)) = parts.pop() {
-            let step = if to == u64::MAX { to } else { to.min(from + STEP.max((to - from) / STEPS_MAX)) };
-            if let Some(replies) = self.replies.upgrade() {
-                replies.wait_for_pages(ino);
-            }
-            let Some(now) = mount.begin_to_forget(ino, (from, step)) else {
-                parts.push((from, to));
-                break;
-            };
-            if step < to {
-                parts.push((step, to));
-            }
-            for part in now {
-                if self.tell(&pages_notice(self.root.number(ino), part))? == Did::NotKnow {
-                    parts.clear();
-                    return Ok(Did::NotKnow);
+        while let Some((from, to)) = parts.last_mut() {
+            let least = if *to == u64::MAX { *to } else { (*to - *from).div_ceil(STEPS_MAX) };
+            while from < to {
+                let step = if mount.is_written(ino) { WRITTEN_STEP } else { STEP };
+                let end = from.saturating_add(step.max(least)).min(*to);
+                if let Some(replies) = self.replies.upgrade() {
+                    replies.wait_for_pages(ino);
                 }
+                let Some(now) = mount.begin_to_forget(ino, (*from, end)) else { return Ok(Did::Forget) };
+                for part in now {
+                    if self.tell(&pages_notice(self.root.number(ino), part))? == Did::NotKnow {
+                        parts.clear();
+                        return Ok(Did::NotKnow);
+                    }
+                }
+                *from = end;
             }
+            parts.pop();
         }
         Ok(Did::Forget)
     }
@@ -243,4 +248,53 @@ fn notice(kind: u32, body: &[u8]) -> Vec<u8> {
     const HEADER: usize = 16;
     let len = (HEADER + body.len()) as u32;
     [&len.to_ne_bytes()[..], &kind.to_ne_bytes(), &0u64.to_ne_bytes(), body].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fuse::sizes::Sizes;
+
+    struct Recorder {
+        is_written: bool,
+        /// The number of notices after which the pages are to stay.
+        most: usize,
+        steps: Mutex<Vec<Part>>,
+    }
+
+    impl Forgetting for Recorder {
+        fn begin_to_forget(&self, _: Ino, part: Part) -> Option<Vec<Part>> {
+            let mut steps = unpoisoned(self.steps.lock());
+            (steps.len() < self.most).then(|| steps.push(part)).map(|()| vec![part])
+        }
+
+        fn is_written(&self, _: Ino) -> bool {
+            self.is_written
+        }
+
+        fn forgot(&self, _: Forget, _: bool) {}
+    }
+
+    /// Returns the number of notices about the start of a file, and the parts that are left.
+    fn notices(len: u64, is_written: bool, most: usize) -> (usize, Vec<Part>) {
+        let file = std::fs::File::create("/dev/null").unwrap().into();
+        let device = Device { file, root: Root::default(), expires_names: true, replies: Weak::<Sizes>::new() };
+        let (mount, mut parts) = (Recorder { is_written, most, steps: Mutex::default() }, vec![(0, len)]);
+        device.tell_pages(Ino(2), &mut parts, &mount).unwrap();
+        let steps = unpoisoned(mount.steps.into_inner());
+        let end = steps.iter().chain(&parts).try_fold(0, |end, (from, to)| (*from == end).then_some(*to));
+        assert_eq!(end, Some(len), "the steps and the rest cover everything once");
+        (steps.len(), parts)
+    }
+
+    #[test]
+    fn only_a_file_with_a_writer_is_forgotten_page_by_page() {
+        assert_eq!([false, true].map(|is_written| notices(1 << 20, is_written, usize::MAX).0), [1, 256]);
+        assert_eq!(notices(1 << 20, true, 2), (2, vec![(8_192, 1 << 20)]));
+    }
+
+    #[test]
+    fn a_huge_sparse_file_takes_a_limited_number_of_notices() {
+        assert_eq!([1 << 62, u64::MAX].map(|len| notices(len, true, usize::MAX).0 as u64), [STEPS_MAX, 1]);
+    }
 }

@@ -60,6 +60,10 @@ impl Forgetting for NoCopies {
         None
     }
 
+    fn is_written(&self, _ino: Ino) -> bool {
+        false
+    }
+
     fn forgot(&self, _what: Forget, _knew: bool) {}
 }
 
