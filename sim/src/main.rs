@@ -43,6 +43,9 @@ struct Args {
     /// Let programs list directories, and look at their subdirectories or change them
     #[arg(long)]
     walks: bool,
+    /// Let programs change files through shared mappings
+    #[arg(long)]
+    mappings: bool,
     /// In place of faults, let near and far programs compete for the same names
     #[arg(long, requires = "ahead")]
     rivals: bool,
@@ -68,6 +71,7 @@ fn main() -> ExitCode {
         guests: args.guests,
         soft: args.soft,
         walks: args.walks,
+        mappings: args.mappings,
         trace: args.trace,
         ..Plan::new(seed, args.size)
     };
@@ -132,6 +136,7 @@ fn report_failure(verdict: &Verdict, args: &Args) {
         (args.soft, " --soft"),
         (args.copies, " --copies"),
         (args.walks, " --walks"),
+        (args.mappings, " --mappings"),
         (args.rivals, " --rivals"),
         (args.elections, " --elections"),
     ];

@@ -49,6 +49,8 @@ pub struct Plan {
     pub copies: bool,
     /// Programs mostly list directories, and look at their subdirectories or change them.
     pub walks: bool,
+    /// Programs change files through shared mappings.
+    pub mappings: bool,
     /// There are no faults. Programs at two distant sites run loops on the same names, and each call must end soon.
     pub rivals: bool,
     /// The only faults are the deaths of one mount and of each leader.
@@ -90,6 +92,7 @@ impl Plan {
             soft: false,
             copies: false,
             walks: false,
+            mappings: false,
             rivals: false,
             elections: false,
             ahead: false,

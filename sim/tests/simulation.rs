@@ -246,6 +246,12 @@ fn a_kernel_keeps_listed_directories_only_until_they_change() {
 }
 
 #[test]
+fn writes_through_mappings_end_and_leave_no_old_pages() {
+    let plan = |seed| Plan { mappings: true, ..Plan::new(seed, Size::Small) };
+    passes((1..=6).flat_map(|seed| [plan(seed), plan(seed).working_ahead()]));
+}
+
+#[test]
 fn pages_that_a_kernel_keeps_though_told_to_forget_them_are_seen() {
     is_seen(Planted::PagesKept, 20);
 }

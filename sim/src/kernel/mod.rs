@@ -193,7 +193,7 @@ impl Kernel {
         let shown = if is_dropped { self.pages.shown_uncut(read) } else { self.pages.shown(read) };
         match shown {
             // Another process is reading the page, and this one would wait for the same bytes.
-            _ if self.pages.is_being_read(read) => {
+            _ if self.pages.is_locked(read) => {
                 let call = Call::Read { ino: read.ino, offset: read.offset, len: read.len as u32, pages: false };
                 PageReply::Ask(call, None)
             }

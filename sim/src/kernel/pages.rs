@@ -3,7 +3,11 @@
 //! The double behaves like the kernel. A page is locked while it is being read; a notice to forget this page waits for
 //! the read, and all later notices wait too. `read` asks for the attributes again when they have expired, and drops all
 //! pages of the file if its size or modification time differs. A mapped read uses the page without any check.
+//!
+//! A page that a program has changed through a mapping counts as locked until it is written back. A notice starts that
+//! write, and waits for it.
 
+use crate::check::{WriteId, whole};
 use baton_core::mount::{Call, Done, Forget, Part, Valid};
 use baton_core::types::{Attr, Errno, Ino, Kind, Stamp};
 use bytes::Bytes;
@@ -13,15 +17,19 @@ pub(crate) const PAGE: u64 = 4096;
 
 #[derive(Default)]
 pub(crate) struct Pages {
-    /// The pages by inode and number; `None` while a page is being read.
+    /// The pages by inode and number; `None` while a page is locked.
     pages: BTreeMap<(Ino, u64), Option<Bytes>>,
     /// The pages that were being read during a truncation, which drops them as soon as they are there.
     cut: BTreeSet<(Ino, u64)>,
+    /// The new bytes of the pages that are locked because programs have changed them.
+    changed: BTreeMap<(Ino, u64), Bytes>,
+    /// The files that programs have changed through mappings.
+    mapped: BTreeSet<Ino>,
     /// The size and the modification time of each file, as the kernel last heard of them.
     seen: BTreeMap<Ino, (u64, Stamp)>,
     /// The notices that were not handled yet, in their order.
     queue: VecDeque<Forget>,
-    /// Whether the first notice waits for a page that is being read.
+    /// Whether the first notice waits for a locked page.
     waits: bool,
 }
 
@@ -29,8 +37,8 @@ pub(crate) struct Pages {
 pub(crate) enum Notice {
     /// There is none.
     Nothing,
-    /// It waits for a page that is being read.
-    Waits,
+    /// It waits for a locked page of this file.
+    Waits(Ino),
     Handled(Forget),
 }
 
@@ -63,7 +71,7 @@ impl Pages {
         self.pages.retain(|(of, _), page| *of != ino || page.is_none());
     }
 
-    fn is_any_being_read(&self, ino: Ino, parts: &[Part]) -> bool {
+    fn is_any_locked(&self, ino: Ino, parts: &[Part]) -> bool {
         let pages = self.pages.range((ino, 0)..=(ino, u64::MAX));
         pages.filter(|(_, page)| page.is_none()).any(|((_, number), _)| is_in(*number, parts))
     }
@@ -72,8 +80,8 @@ impl Pages {
         self.pages.retain(|(of, number), page| *of != ino || page.is_none() || !is_in(*number, parts));
     }
 
-    /// Whether the page of a read is being read already.
-    pub(crate) fn is_being_read(&self, read: PageRead) -> bool {
+    /// Whether the page of a read is locked.
+    pub(crate) fn is_locked(&self, read: PageRead) -> bool {
         self.pages.get(&(read.ino, read.number())).is_some_and(|page| page.is_none())
     }
 
@@ -84,7 +92,7 @@ impl Pages {
 
     /// Whether a notice waits for a page that is being read.
     pub(crate) fn waits(&self) -> bool {
-        self.waits
+        self.waits && self.changed.is_empty()
     }
 
     /// Takes a notice, which is handled later.
@@ -107,9 +115,9 @@ impl Pages {
             false => parts.iter().map(|part| begin(ino, *part)).collect(),
         };
         if let Some(now) = now.map(|now| now.concat()) {
-            self.waits = self.is_any_being_read(ino, &now);
+            self.waits = self.is_any_locked(ino, &now);
             if self.waits {
-                return Notice::Waits;
+                return Notice::Waits(ino);
             }
             if !keeps {
                 self.forget(ino, &now);
@@ -163,6 +171,33 @@ impl Pages {
                 outcome
             }
         }
+    }
+}
+
+/// Mapped writes.
+impl Pages {
+    /// Whether a program has changed this file through a mapping.
+    pub(crate) fn is_mapped(&self, ino: Ino) -> bool {
+        self.mapped.contains(&ino)
+    }
+
+    /// Overwrites all that the kernel has of a page, and returns the number of bytes. Returns `None` if there are none.
+    pub(crate) fn store(&mut self, read: PageRead, id: WriteId) -> Option<u64> {
+        let key = (read.ino, read.number());
+        let len = self.pages.get_mut(&key)?.take_if(|page| !page.is_empty())?.len() as u64;
+        self.changed.insert(key, whole(id, len));
+        self.mapped.insert(read.ino);
+        Some(len)
+    }
+
+    /// Unlocks a page that was written back. The page is dropped if the write has failed.
+    pub(crate) fn written_back(&mut self, ino: Ino, offset: u64, is_written: bool) {
+        let key = (ino, offset / PAGE);
+        let (page, is_cut) = (self.changed.remove(&key), self.cut.remove(&key));
+        match is_written && !is_cut {
+            true => self.pages.insert(key, page),
+            false => self.pages.remove(&key),
+        };
     }
 }
 

@@ -9,7 +9,9 @@ use crate::kernel::directories::{is_being_changed, is_locked, keeps_from_forgett
 use crate::kernel::{Kernel, Notice, Outcome, PageRead, PageReply};
 use crate::names::{LOG, home_of};
 use crate::planted::Planted;
-use crate::programs::{Held, Loop, Pending, Process, as_fcntl, call_of, is_for_anyone, look_at, saw};
+use crate::programs::{
+    Held, Loop, Pending, Process, Store, as_fcntl, call_of, is_for_anyone, look_at, saw, write_back,
+};
 use crate::scene::{Event, Fault, Scene};
 use baton_core::meta::ops::GetAttr;
 use baton_core::meta::{Answer, Op};
@@ -173,9 +175,11 @@ impl Computer {
         let keeps = scene.plan.planted == Some(Planted::PagesKept);
         match self.kernel.pages.handle_notice(|ino, part| machine.begin_to_forget(ino, part), keeps) {
             Notice::Nothing => None,
-            Notice::Waits => {
+            Notice::Waits(file) => {
                 scene.after(500, Event::ForgetPages(self.mount, shell.incarnation()));
-                None
+                let at = self.processes.iter().position(|process| process.has_dirty_page_of(file))?;
+                scene.count("page written back for a notice");
+                self.write_back(scene, at)
             }
             Notice::Handled(what) => Some(Input::Forgot { what, knew: true }),
         }
@@ -192,7 +196,7 @@ impl Computer {
     pub(super) fn process(&mut self, scene: &mut Scene, shell: &Shell, at: usize) -> Option<Input> {
         let process = &mut self.processes[at];
         if process.pending.is_some() {
-            return None;
+            return self.sync_mapping(scene, shell, at);
         }
         process.lockable = scene.lockable();
         if scene.plan.walks && !scene.calm {
@@ -200,6 +204,13 @@ impl Computer {
         }
         if scene.plan.copies && !scene.calm {
             process.plan_copies(&mut scene.rng);
+        }
+        if scene.plan.mappings
+            && !scene.calm
+            && shell.frozen_until() <= scene.now
+            && let Some((page, held)) = process.next_store(&mut scene.rng)
+        {
+            return self.store(scene, shell, at, page, held);
         }
         if !scene.calm
             && let Some((read, held)) = process.next_page(&mut scene.rng)
@@ -263,7 +274,10 @@ impl Computer {
         let is_leaving = pages.is_to_forget(read.ino) && !is_protected;
         let is_known = read.mapped || self.kernel.knows_attributes(read.ino, now);
         let shown = pages.shown(read).filter(|_| is_known);
-        if pages.is_being_read(read)
+        // The notice about a mapped file may wait for dirty pages, or come only with the release of the last writer.
+        let is_written_back = pages.is_mapped(read.ino) && pages.is_to_forget(read.ino);
+        if pages.is_locked(read)
+            || is_written_back
             || read.mapped && (may_be_old || is_leaving)
             || shown.is_none() && shell.frozen_until() > scene.now
         {
@@ -305,6 +319,11 @@ impl Computer {
 
     /// Makes a process begin an act with this call.
     fn begin(&mut self, scene: &mut Scene, at: usize, act: Act, held: Option<Held>, cred: Cred, call: Call) -> Input {
+        self.begin_act(scene, at, act, held);
+        self.call(scene, at, cred, call)
+    }
+
+    fn begin_act(&mut self, scene: &mut Scene, at: usize, act: Act, held: Option<Held>) {
         let mount = self.mount;
         scene.stats.operations += 1;
         scene.line(|| format!("mount {mount} process {at} does {act:?}"));
@@ -312,7 +331,6 @@ impl Computer {
         process.since = self.kernel.since();
         let entry = scene.evidence.history.begin(process.client, scene.now, act.clone());
         process.pending = Some(Pending { entry, act, held });
-        self.call(scene, at, cred, call)
     }
 
     fn call(&mut self, scene: &mut Scene, at: usize, cred: Cred, call: Call) -> Input {
@@ -399,6 +417,11 @@ impl Computer {
             self.kernel.hear(&pending.act, since, &outcome, valid);
             if let Some((directories, longer)) = kept_longer(scene, &outcome, valid) {
                 self.kernel.hear(&pending.act, self.kernel.since(), &directories, longer);
+            }
+            if let Act::Write { ino, at: Some(offset), .. } = pending.act
+                && self.processes[at].stores.take().is_some()
+            {
+                self.kernel.pages.written_back(ino, offset, outcome.is_ok());
             }
             if let Some(read) = self.processes[at].reads.take() {
                 outcome = match self.kernel.page_reply(read, since, outcome, valid) {
@@ -511,6 +534,49 @@ impl Computer {
             scene.rng.range(pause / 10, pause * 2)
         };
         scene.after(pause, Event::Process(self.mount, shell.incarnation(), at));
+    }
+}
+
+/// Writes through mappings.
+impl Computer {
+    /// Has a process overwrite a page through a mapping, or fetch the page first. Another process then maps the file.
+    fn store(&mut self, scene: &mut Scene, shell: &Shell, at: usize, page: PageRead, held: Held) -> Option<Input> {
+        let (PageRead { ino, offset, len, .. }, id) = (page, scene.rng.next());
+        if !self.kernel.pages.is_locked(page) && self.kernel.pages.shown(page).is_none() {
+            let call = self.kernel.pages.fill(page);
+            self.processes[at].reads = Some(PageRead { fills: true, ..page });
+            return Some(self.begin(scene, at, Act::Read { ino, offset, len }, Some(held), Cred::ROOT, call));
+        }
+        if let Some(len) = self.kernel.pages.store(page, id) {
+            scene.count("page changed through a mapping");
+            self.begin_act(scene, at, Act::Write { ino, at: Some(offset), len, id }, Some(held));
+            self.processes[at].stores = Some(Store::Dirty);
+            if scene.rng.one_in(2) {
+                let reader = scene.rng.below(self.processes.len());
+                self.processes[reader].plan_to_map(ino);
+                scene.evidence.news = Some((self.mount, Act::Write { ino, at: Some(offset), len: 9, id: !id }));
+            }
+        }
+        let longest = if scene.rng.one_in(4) { 300_000 } else { 1_000 };
+        let pause = scene.rng.range(100, longest);
+        scene.after(pause, Event::Process(self.mount, shell.incarnation(), at));
+        None
+    }
+
+    /// Has a process call `msync`, if it has a dirty page.
+    fn sync_mapping(&mut self, scene: &mut Scene, shell: &Shell, at: usize) -> Option<Input> {
+        if self.processes[at].stores == Some(Store::Dirty) && shell.frozen_until() > scene.now {
+            scene.at(shell.frozen_until(), Event::Process(self.mount, shell.incarnation(), at));
+            return None;
+        }
+        self.write_back(scene, at)
+    }
+
+    fn write_back(&mut self, scene: &mut Scene, at: usize) -> Option<Input> {
+        let process = &mut self.processes[at];
+        *process.stores.as_mut().filter(|store| **store == Store::Dirty)? = Store::WritingBack;
+        let call = write_back(process.act_under_way()?)?;
+        Some(self.call(scene, at, Cred::ROOT, call))
     }
 }
 

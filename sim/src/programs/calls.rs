@@ -144,6 +144,12 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, process: &Process) -> C
     }
 }
 
+/// Returns the call with which the kernel writes a mapped page for this act.
+pub(crate) fn write_back(act: &Act) -> Option<Call> {
+    let &Act::Write { ino, at: Some(offset), len, id } = act else { return None };
+    Some(Call::Write { ino, at: WriteAt::Offset(offset), data: whole(id, len), kill_suid: false, mapped: true })
+}
+
 /// Translates the outcome of a call for the checkers.
 pub(crate) fn saw(act: &Act, outcome: &Result<Done, Errno>) -> Saw {
     let done = match outcome {

@@ -29,6 +29,18 @@ impl Process {
         Some((PageRead { ino: held.ino, offset: number * PAGE + start, len, mapped, fills: false }, Some(held)))
     }
 
+    /// Sometimes chooses one of the first pages of a file that is open for writing, to change it through a mapping.
+    pub(crate) fn next_store(&self, rng: &mut Rng) -> Option<(PageRead, Held)> {
+        let held = *rng.pick(&self.open).filter(|held| held.write && self.script.is_empty())?;
+        let page = PageRead { ino: held.ino, offset: rng.range(0, 2) * PAGE, len: PAGE, mapped: true, fills: false };
+        rng.one_in(3).then_some((page, held))
+    }
+
+    /// Plans to open a file for reading, so that the process goes on to look at its pages.
+    pub(crate) fn plan_to_map(&mut self, ino: Ino) {
+        self.script.push_back(Act::Open { ino, write: false });
+    }
+
     /// Plans what to do with a new file: the process fills it, or copies the last one into it. It often makes another next.
     pub(crate) fn plan_copies(&mut self, rng: &mut Rng) {
         let (Some(ino), Some(&dir)) = (self.created.take(), self.home.first()) else { return };

@@ -8,6 +8,6 @@ mod choice;
 mod loops;
 mod process;
 
-pub(crate) use calls::{as_fcntl, call_of, is_for_anyone, look_at, saw};
+pub(crate) use calls::{as_fcntl, call_of, is_for_anyone, look_at, saw, write_back};
 pub(crate) use loops::Loop;
-pub(crate) use process::{Held, Pending, Process};
+pub(crate) use process::{Held, Pending, Process, Store};

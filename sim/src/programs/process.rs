@@ -30,6 +30,13 @@ impl Held {
     }
 }
 
+/// The state of a write through a mapping. The act lasts from the store until `msync` returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Store {
+    Dirty,
+    WritingBack,
+}
+
 /// A call that the process waits for.
 #[derive(Debug)]
 pub(crate) struct Pending {
@@ -50,6 +57,8 @@ pub(crate) struct Process {
     pub(crate) fenced: u64,
     /// The current read through the kernel's pages.
     pub(crate) reads: Option<PageRead>,
+    /// The state of the current write through a mapping.
+    pub(crate) stores: Option<Store>,
     pub(super) open: Vec<Held>,
     pub(super) known: Vec<Ino>,
     /// The object that the last lookup or creation has found.
@@ -80,6 +89,7 @@ impl Process {
             since: Since::default(),
             fenced: 0,
             reads: None,
+            stores: None,
             open: Vec::new(),
             known: Vec::new(),
             found: None,
@@ -124,6 +134,11 @@ impl Process {
             _ => false,
         };
         self.open.iter().any(|held| held.write && held.ino == ino) || self.act_under_way().is_some_and(opens)
+    }
+
+    pub(crate) fn has_dirty_page_of(&self, file: Ino) -> bool {
+        self.stores == Some(Store::Dirty)
+            && matches!(self.act_under_way(), Some(Act::Write { ino, .. }) if *ino == file)
     }
 
     /// Returns the next act in the calm: processes close their files, and the auditor continues to read.
