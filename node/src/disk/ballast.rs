@@ -24,9 +24,9 @@ impl Ballast {
         self.0.get().and_then(|file| file.metadata().ok()).map_or(0, |file| file.len())
     }
 
-    /// Takes the room for the full size on this folder's disk, if the disk can spare that.
-    pub(super) fn fill(&self, folder: &Path, spare: u64) -> io::Result<()> {
-        if (1..=spare).contains(&BALLAST.saturating_sub(self.bytes())) {
+    /// Takes the room for the full size on this folder's disk.
+    pub(super) fn fill(&self, folder: &Path) -> io::Result<()> {
+        if self.bytes() < BALLAST {
             let new = rustix::fs::open(folder, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, Mode::WUSR)?;
             fallocate(self.0.get_or_init(|| new.into()), FallocateFlags::empty(), 0, BALLAST)?;
         }

@@ -49,11 +49,11 @@ impl Room {
         Some(Space { total, free: free.max(reserve) })
     }
 
-    /// Fills the ballast if that leaves enough room for mounts to work ahead.
+    /// Fills the ballast if the disk has enough room for mounts to work ahead.
     pub(crate) fn take_ballast(&self) {
-        let spare = self.free().unwrap_or(0).saturating_sub(ROOM_TO_WORK_AHEAD);
         if prefills()
-            && let Err(error) = self.ballast.fill(&self.folder, spare)
+            && self.free() >= Some(ROOM_TO_WORK_AHEAD)
+            && let Err(error) = self.ballast.fill(&self.folder)
         {
             tracing::debug!(%error, "this disk keeps no room for the node");
         }
