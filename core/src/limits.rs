@@ -57,8 +57,8 @@ pub const REAPED_KEYS: usize = OPERATION_KEYS_MAX;
 /// The number of keys that a new leader reads in each tick while it searches the state for things to free.
 pub const LOADED_KEYS: usize = 4_096;
 /// The most changes that may wait for a node's state store: at this number, a leader stops proposing. Above
-/// `WAITING_CHANGES_SOON`, the leader frees only one object in each tick. Reads go through the waiting changes one by
-/// one.
+/// `WAITING_CHANGES_SOON`, the leader frees only one object in each tick, unless it has a backlog. Reads go through the
+/// waiting changes one by one.
 pub const WAITING_CHANGES_MAX: usize = 400_000;
 pub const WAITING_CHANGES_SOON: usize = WAITING_CHANGES_MAX / 8;
 /// The most commands of mounts for which one step looks up the objects that they change, before it proposes any of

@@ -6,9 +6,9 @@
 //!
 //! All other commands wait for these in the log, and every node's state store has to keep up. So each tick queues only
 //! commands that touch [`REAPED_KEYS`] keys together, and none before those of the last tick were applied. With a
-//! backlog, a tick queues up to four times as much. That slows the programs down which remove files faster than they are freed.
+//! backlog, a tick queues up to four times as much. That slows down programs that remove files faster than they are freed.
 
-use crate::limits::{LOADED_KEYS, REAPED_KEYS, WAITING_CHANGES_SOON};
+use crate::limits::{LOADED_KEYS, REAPED_KEYS, WAITING_CHANGES_MAX, WAITING_CHANGES_SOON};
 use crate::meta::ops::{Reap, Settle};
 use crate::meta::{Fault, Key, Op, Store, Value};
 use crate::node::here::Here;
@@ -64,8 +64,11 @@ impl Reaping {
             return ops;
         }
         // If the state store lags, each tick still queues one command, so that the work comes to an end.
-        let usual = if here.state.read().waiting() > WAITING_CHANGES_SOON { 1 } else { REAPED_KEYS };
-        let most = usual + REAPED_KEYS * EXTRA_SHARES_MAX.min(self.due.len() / BACKLOG);
+        let waiting = here.state.read().waiting();
+        let usual = if waiting > WAITING_CHANGES_SOON { 1 } else { REAPED_KEYS };
+        // A backlog goes before that, but must not bring the leader to stop proposing.
+        let extra = if waiting > WAITING_CHANGES_MAX / 2 { 0 } else { EXTRA_SHARES_MAX.min(self.due.len() / BACKLOG) };
+        let most = usual + extra * REAPED_KEYS;
         let mut keys = 0;
         while keys < most
             && let Some(((ino, waste), is_large)) = self.next()
