@@ -351,7 +351,7 @@ impl Kernel {
         self.listings.sweep(mount.now);
         self.disputes.sweep(mount.now);
         self.unrecorded.sweep(mount.now);
-        self.pages.tick_mapped(mount.now, mount.programs, mount.out);
+        self.pages.tick_mapped(mount.now, mount.programs);
         // This looks at every file with pages, and frees no room.
         if mount.now >= self.swept_pages + SWEEP_US {
             self.swept_pages = mount.now;

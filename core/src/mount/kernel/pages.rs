@@ -48,6 +48,8 @@ struct File {
     given: Parts,
     /// The number of the last notice about them.
     notice: u64,
+    /// Whether some pages may be older than the mount's copy of the file.
+    may_be_old: bool,
 }
 
 #[derive(Default)]
@@ -105,17 +107,18 @@ impl Pages {
         }
         let Some(file) = self.files.get_mut(&ino) else { return 0 };
         let given = std::mem::take(&mut file.given);
+        file.may_be_old = false;
         if given.is_empty() {
             return file.notice;
         }
         self.notify(ino, given.into_list(), out)
     }
 
-    /// Has the kernel forget the pages of all files that the mount has no copy of.
+    /// Has the kernel forget the pages of all files that no copy protects.
     pub(super) fn forget_unprotected(&mut self, copies: &Copies, programs: Programs<'_>, out: &mut Vec<Output>) {
-        let is_protected = |ino: &Ino| copies.cache.holds(&Object::Whole(*ino));
-        let files: Vec<Ino> = self.files.keys().filter(|ino| !is_protected(ino)).copied().collect();
-        for ino in files {
+        let files =
+            self.files.iter().filter(|(ino, file)| file.may_be_old || !copies.cache.holds(&Object::Whole(**ino)));
+        for ino in Vec::from_iter(files.map(|(ino, _)| *ino)) {
             self.forget(ino, programs, out);
         }
     }
@@ -123,7 +126,11 @@ impl Pages {
     /// Notes that the kernel carried out this notice and all before it, and kept these parts.
     pub(super) fn forgotten(&mut self, ino: Ino, left: Vec<Part>, notice: u64) {
         (self.done, self.forgetting) = (self.done.max(notice), None);
-        left.into_iter().for_each(|part| self.give(ino, part));
+        for part in left {
+            let file = self.files.entry(ino).or_default();
+            file.given.add(part);
+            file.may_be_old = true;
+        }
         if self.files.get(&ino).is_some_and(|file| file.given.is_empty() && file.notice <= self.done) {
             self.files.remove(&ino);
         }
@@ -182,13 +189,15 @@ impl Pages {
     }
 
     /// Treats files like all others again when their mapped pages were last written long ago. Recalls may have
-    /// passed over their pages, so these go even if the mount has a copy again.
-    pub(super) fn tick_mapped(&mut self, now: u64, programs: Programs<'_>, out: &mut Vec<Output>) {
-        let over = self.mapped.iter().filter(|(_, written)| *written + MAPPED_US <= now);
-        for ino in Vec::from_iter(over.map(|(ino, _)| *ino)) {
-            self.mapped.remove(&ino);
-            self.forget(ino, programs, out);
-        }
+    /// passed over the pages of a file that still has a writer.
+    pub(super) fn tick_mapped(&mut self, now: u64, programs: Programs<'_>) {
+        self.mapped.retain(|ino, written| {
+            let is_over = *written + MAPPED_US <= now;
+            if let Some(file) = self.files.get_mut(ino) {
+                file.may_be_old |= is_over && programs.handles.write(*ino);
+            }
+            !is_over
+        });
     }
 
     /// Whether a file's pages stay in the kernel though other mounts change the file: the kernel is writing mapped

@@ -310,10 +310,10 @@ fn mapped_pages_that_a_recall_has_passed_over_go_though_a_new_copy_is_in_use() {
     s.done(1);
     s.out.clear();
     s.learn(&stat(), of_file());
-    for _ in 0..82 {
+    for _ in 0..168 {
         s.says(ToMount::Lease { sent: s.now, lasts: 1_000_000, date: TODAY, delegates: false });
         s.call(Call::Ask(stat()));
-        s.wait(500_000);
+        s.wait(250_000);
     }
     assert_eq!(s.forgets_pages(), [page(0)]);
 }
