@@ -7,9 +7,12 @@
 //! delegation by then. Each recall makes the streak four times as long, unless the delegation had paid off.
 //! A large directory costs more, so it takes a streak in proportion to its size.
 //!
+//! On a [tour](super::tour) through many directories, the mount asks for each at its first change.
+//!
 //! An object that mounts change in turn takes a streak even before its first recall. The mount finds the changes of
 //! others by the object's version, which is then higher than its own changes explain.
 
+use super::tour::Tour;
 use crate::limits::DELEGATED_AT_ONCE;
 use crate::meta::Op;
 use crate::meta::ops::SetAttr;
@@ -39,6 +42,7 @@ const HABITS_MAX: usize = 16_384;
 pub(super) struct Habits {
     of: BTreeMap<Ino, Habit>,
     sweep: Sweep,
+    tour: Tour,
 }
 
 /// The removals and renames since any other change.
@@ -112,6 +116,10 @@ impl Habits {
             let Some(habit) = self.of.get_mut(&ino) else { continue };
             habit.streak += 1;
             habit.served += served;
+            let is_own = !habit.is_shared && habit.recalls == 0;
+            if habit.streak == 2 && is_own && now < habit.changing_until && op.changes_bytes_of() != Some(ino) {
+                self.tour.count_second_change(now);
+            }
             habit.is_shared &= habit.streak < STREAK;
             if now < habit.quiet_until && habit.streak >= STREAK << (2 * (habit.recalls - 1)) {
                 habit.quiet_until = now;
@@ -147,6 +155,11 @@ impl Habits {
     /// Whether an operation is probably followed by the same one for each name in its directory.
     pub(super) fn is_in_a_sweep(&self, op: &Op, now: u64) -> bool {
         self.sweep.changes >= SWEEP && now < self.sweep.until && takes_a_name_away(op)
+    }
+
+    /// Notes a change in a directory that the mount does not hold. Returns whether a tour expects another one there.
+    pub(super) fn comes_on_tour(&mut self, now: u64) -> bool {
+        self.tour.take(now)
     }
 
     /// Returns the number of changes in the sweep so far.
@@ -318,6 +331,34 @@ mod tests {
         habits.has_asked_for(1);
         let changes = (0..5_000).take_while(|_| (!habits.runs_low()).then(|| habits.count(&rmdir, 1)).is_some());
         assert_eq!(changes.count(), DELEGATED_AT_ONCE / 2);
+    }
+
+    #[test]
+    fn a_tour_needs_several_existing_directories_with_two_changes_each() {
+        let tours = |dirs: u64, changes: usize, exist: bool| {
+            let mut habits = Habits::default();
+            for dir in (2..2 + dirs).map(Ino) {
+                habits.has_reached(dir, Version(1));
+                for _ in 0..changes {
+                    _ = exist && habits.asks_for(dir, 1);
+                    habits.count(&Mkdir { dir, name: Name::first(), mode: 0 }.into(), 1);
+                }
+            }
+            habits.comes_on_tour(1)
+        };
+        assert!(tours(4, 2, true));
+        assert!(!tours(3, 9, true) && !tours(9, 1, true) && !tours(9, 2, false));
+    }
+
+    #[test]
+    fn one_directory_that_mounts_change_in_turn_is_no_tour() {
+        let mut habits = Habits::default();
+        for round in 1..20 {
+            habits.is_at(DIR, Version(10 * round));
+            habits.asks_for(DIR, 1);
+            change(&mut habits, 2);
+        }
+        assert!(!habits.comes_on_tour(1));
     }
 
     #[test]

@@ -27,6 +27,7 @@ mod losses;
 mod predict;
 mod requests;
 mod series;
+mod tour;
 
 pub(super) use losses::Report;
 pub(super) use predict::{Change, Outcome};

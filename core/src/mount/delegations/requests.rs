@@ -58,8 +58,9 @@ impl Delegations {
         if names > self.loading.page {
             return self.ask_for_large(subject, names, now);
         }
-        // A second change would be too late: sweeps and series move on, and a holder knows only the holes that it has made.
-        if makes_hole || is_in_a_sweep || edited.is_some() {
+        // A second change would be too late: sweeps, series and tours move on, and a holder knows only the holes that it has made.
+        let is_on_a_tour = lacks_names && self.habits.comes_on_tour(now);
+        if makes_hole || is_in_a_sweep || edited.is_some() || is_on_a_tour {
             self.habits.expects_change(subject, now);
         }
         if !self.habits.asks_for(subject, now) {

@@ -380,3 +380,19 @@ fn breaking_the_lock_of_a_frozen_holder_spares_the_next_one() {
     theirs = waiter.join().unwrap();
     theirs.write_all(b"mine").unwrap();
 }
+
+/// `git add` makes, links and removes a file in each of many directories.
+#[test]
+fn a_program_that_goes_through_many_directories_gets_each_with_its_first_change() {
+    let cluster = Cluster::start();
+    let (maker, a, mut tries) = (mount(&cluster.addresses(), "op"), mount(&cluster.addresses(), "fsync"), 0..);
+    // A pause of a second ends the tour, and a busy machine may cause one.
+    eventually("the last directory is delegated", PATIENCE, || {
+        let top = tries.next().unwrap();
+        sh(maker.dir(), &format!("mkdir {top}; cd {top}; mkdir alone last $(seq 6)"));
+        let dir = a.path(&top.to_string());
+        sh(&dir, ": > alone/new; for dir in $(seq 6); do : > $dir/tmp; mv $dir/tmp $dir/new; done; : > last/new");
+        assert!(!is_delegated(&cluster, &a, &format!("{top}/alone")) || top > 0);
+        is_delegated(&cluster, &a, &format!("{top}/last")).then_some(())
+    });
+}
