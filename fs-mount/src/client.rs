@@ -434,6 +434,7 @@ impl Client {
                 self.pace.get().into_iter().for_each(|pace| pace.made_ahead());
             }
             Output::Slow(slow) => log::slow(slow),
+            Output::PagesLost { ino, why } => log::pages_lost(ino, why),
             Output::LocksBroken { ino } => log::locks_broken(ino),
             Output::Fenced { unsaved, .. } if unsaved.is_empty() && self.leaving.load(Ordering::SeqCst) => {}
             Output::Fenced { lost, unlocked, unsaved } => log::fenced(lost, &unlocked, &unsaved),

@@ -27,14 +27,14 @@ impl MountMachine {
         let (now, Some(running)) = (self.now, self.calls.get(id)) else { return };
         let (cred, has_command) = (running.cred.clone(), running.command().is_some());
         let Some(op) = running.change() else { return self.put(id) };
+        if self.delegations.reports_loss(&op, &self.copies, now) {
+            return self.finish(id, Err(Errno::EIO));
+        }
         if self.delegations.are_off() {
             return if has_command { self.journal.push(id, cred, op) } else { self.put(id) };
         }
         if let Some(ino) = op.changes_locks_of() {
             return self.change_locks(id, cred, op, ino);
-        }
-        if self.delegations.reports_loss(&op, &self.copies, now) {
-            return self.finish(id, Err(Errno::EIO));
         }
         let used = self.delegations.used_by(&op, &self.copies);
         if self.delegations.give_up_published(&op, &used, now) {

@@ -99,6 +99,11 @@ pub enum Output {
     LocksBroken {
         ino: Ino,
     },
+    /// A mapped page of this file could not be written. For the log, once.
+    PagesLost {
+        ino: Ino,
+        why: Errno,
+    },
 }
 
 #[derive(Clone, Debug)]

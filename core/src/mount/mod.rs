@@ -356,6 +356,11 @@ impl MountMachine {
         }
         let Some(running) = self.calls.end(id) else { return };
         let outcome = outcome.or_else(|why| self.kernel.instead_of(running.reason(why), &running.call));
+        if let (Some(ino), &Err(why)) = (running.call.writes_mapped(), &outcome)
+            && self.delegations.losses.add_mapped(ino)
+        {
+            self.out.push(Output::PagesLost { ino, why });
+        }
         let valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
         if outcome.is_ok() && valid.pages != Pages::Known {
             self.guess_after(&running.call, &running.cred);
@@ -430,7 +435,7 @@ impl MountMachine {
         }
         let is_open = self.handles.have(ino);
         if !is_open {
-            self.delegations.losses.closed(ino, self.now);
+            self.delegations.losses.closed(ino, write, self.now);
         }
         let own = self.locks.released(handle, ino, is_open);
         self.begin_own(own);

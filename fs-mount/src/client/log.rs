@@ -1,7 +1,7 @@
 //! The machine's events that belong into the log.
 
 use baton_core::mount::Slow;
-use baton_core::types::Ino;
+use baton_core::types::{Errno, Ino};
 
 pub(super) fn slow(Slow { what, about, waits_for, since, gives_up }: Slow) {
     let (seconds, inode) = (since / 1_000_000, about.filter(|ino| *ino != Ino::NOWHERE).map(|ino| ino.0));
@@ -17,6 +17,14 @@ pub(super) fn locks_broken(ino: Ino) {
         inode = ino.0,
         "an operator broke the locks that this mount's programs held on this inode: writing to it fails with \
              EIO until all of them have closed it"
+    );
+}
+
+pub(super) fn pages_lost(ino: Ino, why: Errno) {
+    tracing::error!(
+        inode = ino.0,
+        "pages that a program has changed through a mapping cannot be written ({why}), and are lost; \
+             the file's next link and rename fail with EIO"
     );
 }
 

@@ -120,6 +120,11 @@ impl Computer {
         scene.evidence.journals.of(session).clients.extend(self.processes.iter().map(|process| process.client));
     }
 
+    /// Notes that a mapped page could not be written.
+    pub(super) fn lost_pages(&mut self) {
+        self.has_lost = true;
+    }
+
     /// Notes that the mount's session ended with all its locks.
     pub(super) fn fenced(&mut self, scene: &mut Scene, unsaved: Vec<Ino>) {
         self.has_lost |= !unsaved.is_empty();

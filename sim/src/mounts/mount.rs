@@ -227,6 +227,7 @@ impl Mount {
             Output::Slow(slow) if slow.gives_up => scene.count("call timed out"),
             Output::Slow(_) => scene.count("slow call"),
             Output::LocksBroken { .. } => scene.count("told of broken locks"),
+            Output::PagesLost { .. } => self.computer.lost_pages(),
             Output::Ahead(call) => self.computer.worked_ahead(scene, session.unwrap_or_default(), call),
             Output::Fenced { lost, unsaved, .. } => {
                 self.computer.fenced(scene, unsaved);

@@ -1,13 +1,15 @@
-//! The objects and names whose last changes may have been lost with a session, until programs were told so.
+//! The objects and names whose last changes may have been lost, with a session or by a failed write of mapped pages.
+//! They stay here until programs were told so.
 
 use crate::limits::DELEGATED_MAX;
 use crate::meta::Op;
+use crate::meta::ops::RenameHow;
 use crate::mount::handles::Handles;
 use crate::types::{Ino, Name};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The least time for which calls of one kind go on to fail after the first one. Several programs may have lost
-/// changes in one directory, and each of them opens it only for its `fsync`.
+/// The least time for which `fsync` goes on to fail after the first failure. Several programs may have lost changes in one
+/// directory, and each of them opens it only for its `fsync`. A writer's last close ends this time, because the writer may try again.
 const REPEATED_US: u64 = 2_000_000;
 /// The most objects, and the most names.
 const LOST_MAX: usize = 4 * DELEGATED_MAX;
@@ -27,6 +29,8 @@ pub(crate) enum Report {
     Rename,
 }
 
+const ALL_REPORTS: [Report; 5] = [Report::Sync, Report::Close, Report::Write, Report::Link, Report::Rename];
+
 #[derive(Default)]
 pub(crate) struct Losses {
     /// The reports that are due, and the time at which each was first made.
@@ -42,9 +46,20 @@ pub(crate) struct Losses {
 impl Losses {
     pub(super) fn add(&mut self, ino: Ino) {
         let ino = self.top.filter(|_| ino == Ino::ROOT).unwrap_or(ino);
-        let reports = [Report::Sync, Report::Close, Report::Write, Report::Link, Report::Rename];
-        self.due.extend(reports.map(|report| ((ino, report), None)));
-        while self.due.len() > reports.len() * LOST_MAX {
+        self.make_due(ino, &ALL_REPORTS);
+    }
+
+    /// Notes that a mapped page could not be written. Returns whether that is news. The kernel makes `fsync` and `close`
+    /// fail by itself, but a linker calls neither before it renames its output.
+    pub(crate) fn add_mapped(&mut self, ino: Ino) -> bool {
+        let is_news = !self.has(ino, Report::Rename);
+        self.make_due(ino, &[Report::Link, Report::Rename]);
+        is_news
+    }
+
+    fn make_due(&mut self, ino: Ino, reports: &[Report]) {
+        self.due.extend(reports.iter().map(|report| ((ino, *report), None)));
+        while self.due.len() > ALL_REPORTS.len() * LOST_MAX {
             self.due.pop_first();
         }
     }
@@ -53,10 +68,12 @@ impl Losses {
     pub(crate) fn add_names<'a>(&mut self, commands: impl Iterator<Item = &'a Op>) {
         for op in commands.filter(|op| matches!(op, Op::Replay(_))).map(Op::plain) {
             for (at, (dir, name)) in op.names().into_iter().enumerate() {
-                match (op, at) {
-                    (Op::Unlink(_) | Op::Rmdir(_), _) | (Op::Rename(_), 0) => self.names.remove(&(dir, name.clone())),
-                    _ => self.names.insert((dir, name.clone())),
+                let is_removed = match op {
+                    Op::Rename(rename) => at == 0 && rename.how != RenameHow::Exchange,
+                    op => matches!(op, Op::Unlink(_) | Op::Rmdir(_)),
                 };
+                let key = (dir, name.clone());
+                _ = if is_removed { self.names.remove(&key) } else { self.names.insert(key) };
             }
         }
         while self.names.len() > LOST_MAX {
@@ -81,16 +98,23 @@ impl Losses {
         }
     }
 
-    /// Whether the creation of this name fails. Only the first one does.
-    pub(super) fn report_name(&mut self, dir: Ino, name: &Name) -> bool {
-        !self.names.is_empty() && self.names.remove(&(dir, name.clone()))
+    /// Whether an operation fails, because it creates a lost name. Any change of that name ends the report.
+    pub(super) fn report_name(&mut self, op: &Op) -> bool {
+        if self.names.is_empty() {
+            return false;
+        }
+        let mut was_lost = false;
+        for (dir, name) in op.names() {
+            was_lost |= self.names.remove(&(dir, name.clone()));
+        }
+        was_lost && matches!(op, Op::Create(_) | Op::Mkdir(_))
     }
 
-    /// Notes that no program has the object open any more.
-    pub(crate) fn closed(&mut self, ino: Ino, now: u64) {
+    /// Notes that the last program has closed the object.
+    pub(crate) fn closed(&mut self, ino: Ino, by_writer: bool, now: u64) {
         for key in [(ino, Report::Sync), (ino, Report::Close)] {
             match self.due.get(&key) {
-                Some(Some(first)) if now < first + REPEATED_US => _ = self.closed_early.insert(ino),
+                Some(Some(first)) if !by_writer && now < first + REPEATED_US => _ = self.closed_early.insert(ino),
                 Some(Some(_)) => _ = self.due.remove(&key),
                 _ => {}
             }
@@ -99,6 +123,6 @@ impl Losses {
 
     pub(super) fn tick(&mut self, handles: &Handles, now: u64) {
         let closed = std::mem::take(&mut self.closed_early).into_iter().filter(|ino| !handles.have(*ino));
-        closed.for_each(|ino| self.closed(ino, now));
+        closed.for_each(|ino| self.closed(ino, false, now));
     }
 }

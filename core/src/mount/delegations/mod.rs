@@ -142,6 +142,9 @@ impl Delegations {
 
     /// Whether an operation fails, because it builds on changes that were lost.
     pub(super) fn reports_loss(&mut self, op: &Op, copies: &Copies, now: u64) -> bool {
+        if self.losses.report_name(op) {
+            return true;
+        }
         let (inos, report) = match op {
             Op::Rename(rename) => {
                 (rename.sources().flat_map(|(dir, name)| self.found_by(dir, name, copies)).collect(), Report::Rename)
@@ -149,8 +152,6 @@ impl Delegations {
             Op::Link(link) => (vec![link.ino], Report::Link),
             Op::Write(write) => (vec![write.ino], Report::Write),
             Op::CopyRange(copy) => (vec![copy.to], Report::Write),
-            Op::Create(create) => return self.losses.report_name(create.dir, &create.name),
-            Op::Mkdir(mkdir) => return self.losses.report_name(mkdir.dir, &mkdir.name),
             _ => return false,
         };
         inos.into_iter().any(|ino| self.losses.report(ino, report, now))

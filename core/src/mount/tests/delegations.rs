@@ -407,6 +407,7 @@ fn the_first_creation_of_a_lost_name_fails() {
     let (name_made, new_name, how) = (name("made"), name("moved"), RenameHow::Replace);
     for call in [
         mkdir("stage"),
+        create(name("arrived")),
         create(name_made.clone()),
         Call::Do(Rename { dir: DIR, name: name_made, new_dir: DIR, new_name, how }.into()),
         create(name("lock")),
@@ -426,6 +427,7 @@ fn the_first_creation_of_a_lost_name_fails() {
         assert_eq!([fails(call.clone()), fails(call)], [true, false]);
     }
     assert!(!fails(create(name("made"))) && !fails(create(name("lock"))), "these names were gone anyway");
+    assert!(!fails(Call::Do(Unlink { dir: DIR, name: name("arrived") }.into())) && !fails(create(name("arrived"))));
 }
 
 #[test]
@@ -436,7 +438,7 @@ fn programs_that_sync_one_after_the_other_all_hear_of_a_loss() {
     let fails = |s: &mut Script| {
         s.out.clear();
         let call = s.call(Call::Sync { ino: DIR });
-        s.mount.delegations.losses.closed(DIR, s.now);
+        s.mount.delegations.losses.closed(DIR, false, s.now);
         s.outcomes() == [(call, Err(Errno::EIO))]
     };
     s.wait(5_000_000);

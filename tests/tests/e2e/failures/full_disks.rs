@@ -5,7 +5,8 @@ use baton_node::storage::{Cache, LogWrite, RaftLog, SliceError, SliceStore};
 use baton_proto::Summed;
 use baton_tests::harness::load::{assert_kept, longest_gap, under_load};
 use baton_tests::harness::{
-    Cluster, Mount, Place, SmallDisk, ThinDisk, eventually, folder, ran_alone, random, sh, sized, try_sh, with_baton,
+    Cluster, Mount, Place, SmallDisk, ThinDisk, eventually, folder, program, ran_alone, random, sh, sized, try_sh,
+    with_baton,
 };
 use raft::eraftpb::Entry;
 use std::os::unix::fs::MetadataExt;
@@ -49,6 +50,43 @@ fn a_full_disk_is_enospc_until_something_is_deleted_and_reading_goes_on() {
     assert!(std::fs::read(dir.join("again")).unwrap() == random(7, 3 << 20));
     assert!(std::fs::read(dir.join("zero")).unwrap() == kept[0].1);
     cluster.assert_sound();
+}
+
+#[test]
+fn a_node_takes_its_ballast_if_there_is_just_room_enough_to_work_ahead() {
+    let Some(disk) = SmallDisk::new(3_300) else { return };
+    disk.shrink_to(2_280);
+    let _cluster = Cluster::start_in(&[disk.path().join("node")]);
+    let free = || rustix::fs::statvfs(disk.path()).map(|disk| disk.f_bavail * disk.f_frsize).unwrap();
+    eventually("the ballast takes 256 MiB", Duration::from_secs(30), || (free() < 2_030 << 20).then_some(()));
+}
+
+/// A linker fills its output through a mapping, and renames it without an `fsync`.
+#[test]
+fn a_file_whose_mapped_pages_found_no_room_replaces_no_good_one() {
+    const LINKER: &str = "
+import ctypes, os
+file, libc = os.open('new', os.O_RDWR), ctypes.CDLL(None)
+libc.mmap.restype = ctypes.c_void_p
+at = ctypes.c_void_p(libc.mmap(None, 8192, 3, 1, file, 0))
+os.close(file)
+ctypes.memset(at, 1, 8192)
+libc.munmap(at, 8192)
+os.rename('new', 'good')";
+    let (Some(disk), Some(python)) = (SmallDisk::new(600), program("python3")) else { return };
+    let cluster = Cluster::start_in(&[disk.path().join("node")]);
+    let mut mounts =
+        ["fsync", "op"].map(|when| Mount::start_with(&cluster.addresses(), &[&format!("-odurable={when}")]));
+    sh(mounts[1].dir(), "echo good > good; truncate -s 8192 new");
+    disk.fill_up_to(200);
+    let probe = mounts[1].path("probe");
+    eventually("writes are refused", Duration::from_secs(10), || std::fs::write(&probe, "x").err());
+    for mount in &mut mounts {
+        let linked = try_sh(mount.dir(), &format!("{} - <<'END'{LINKER}\nEND", python.display()));
+        assert!(linked.err.contains("Input/output error: 'new' -> 'good'"), "{linked:?}");
+        assert_eq!(sh(mount.dir(), "cat good"), "good\n");
+        assert!(mount.process().said().contains("through a mapping cannot be written"));
+    }
 }
 
 #[test]

@@ -178,8 +178,10 @@ fn the_top_of_a_mounted_sub_folder_reports_a_loss_far_below() {
     let b = cluster.mount();
     sh(b.dir(), "mkdir -p top/sub; touch top/sub/file");
     let mut a = mount(&format!("{}:/top", cluster.addresses()), "fsync");
-    let _open = stop_nodes_and_write_to(&mut cluster, &a, "sub/file");
+    let [file, _] = stop_nodes_and_write_to(&mut cluster, &a, "sub/file");
     read_past_frozen_holder(&mut cluster, &mut a, &b.path("top/sub/file"));
+    // Every call fails that is under way when the mount hears of the loss.
+    assert!(fails(file.sync_all()));
     assert!(fails(File::open(a.dir()).unwrap().sync_all()));
     eventually("the error is gone", PATIENCE, || File::open(a.dir()).unwrap().sync_all().ok());
 }
