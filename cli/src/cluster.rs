@@ -245,16 +245,16 @@ fn mounts_of(addresses: &[String], mut mounts: Vec<MountPoint>, typed: &[&OsStr]
 
 /// Whether a mount's source leads to the cluster at these addresses. Returns `None` if a side does not say.
 async fn is_same_cluster(addresses: &[String], source: &str) -> Option<bool> {
-    let status = async |addresses: &[String]| {
+    let status = async |addresses: &[String], patience| {
         let ask = async { Some(admin(addresses).await.ok()?.status(StatusRequest {}).await.ok()?.into_inner()) };
-        tokio::time::timeout(PATIENCE, ask).await.ok()?
+        tokio::time::timeout(patience, ask).await.ok()?
     };
-    let (ours, theirs) = (status(addresses).await?, names::addresses(source).ok()?);
-    // The mount's first node may be down.
-    if ours.nodes.iter().any(|node| theirs.contains(&node.address) && !node.reachable) {
-        return Some(true);
+    let source = names::addresses(source).ok()?;
+    match tokio::join!(status(addresses, PATIENCE), status(&source, PATIENCE / 4)) {
+        (ours, Some(theirs)) => Some(ours?.cluster? == theirs.cluster?),
+        // The mount goes on with other nodes if its first one is down.
+        (ours, None) => Some(ours?.nodes.iter().any(|node| !node.reachable && source.contains(&node.address))),
     }
-    Some(status(&theirs).await?.cluster? == ours.cluster?)
 }
 
 /// Waits a moment for a session, and returns whether there is one. Fails if the nodes refuse the client.

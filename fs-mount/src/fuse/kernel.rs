@@ -199,11 +199,11 @@ impl Device {
         while let Some((from, to)) = parts.last_mut() {
             let least = if *to == u64::MAX { *to } else { (*to - *from).div_ceil(STEPS_MAX) };
             while from < to {
-                let step = if mount.is_written(ino) { WRITTEN_STEP } else { STEP };
-                let end = from.saturating_add(step.max(least)).min(*to);
                 if let Some(replies) = self.replies.upgrade() {
                     replies.wait_for_pages(ino);
                 }
+                let step = if mount.is_written(ino) { WRITTEN_STEP } else { STEP };
+                let end = from.saturating_add(step.max(least)).min(*to);
                 let Some(now) = mount.begin_to_forget(ino, (*from, end)) else { return Ok(Did::Forget) };
                 for part in now {
                     if self.tell(&pages_notice(self.root.number(ino), part))? == Did::NotKnow {

@@ -2,7 +2,7 @@
 
 use super::source::Source;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use rustix::fs::{AtFlags, Mode, OFlags, StatxFlags, open, statx};
+use rustix::fs::{Mode, OFlags, fstatfs, open};
 use rustix::io::Errno;
 use std::collections::HashSet;
 use std::ffi::OsString;
@@ -33,12 +33,12 @@ impl Mount {
         self.kind == "fuse.baton"
     }
 
-    /// Returns the path that this mount has now, unless it is gone or another one lies on it. The path changes if a
+    /// Returns the path that this mount has now, unless it is gone or another file system lies on it. The path changes if a
     /// folder above is renamed.
     pub(super) fn path_now(&self) -> Option<PathBuf> {
         let all = std::fs::read(MOUNTINFO).ok()?;
         let path = PathBuf::from(mounts(&all).find(|mount| (mount.id, &mount.device) == (self.id, &self.device))?.at);
-        mounted_at(&all, &path).filter(|topmost| topmost.id == self.id).map(|_| path)
+        mounted_at(&all, &path).filter(|topmost| topmost.device == self.device).map(|_| path)
     }
 
     fn parse(line: &[u8]) -> Option<Mount> {
@@ -160,9 +160,8 @@ pub(super) fn dead_mount(path: &Path) -> Option<(PathBuf, Mount)> {
     let top = open(std::path::absolute(path).ok()?, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()).ok()?;
     let path = std::fs::read_link(format!("/proc/self/fd/{}", top.as_raw_fd())).ok()?;
     let mount = our_mount_at(&path)?;
-    // A plain `stat` would be answered from the kernel's cache for up to a second after the end of the process.
-    let outcome = statx(&top, "", AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC, StatxFlags::BASIC_STATS);
-    matches!(outcome, Err(Errno::NOTCONN | Errno::CONNABORTED)).then_some((path, mount))
+    // A `stat` would be answered from the kernel's cache for up to a second after the end of the process.
+    matches!(fstatfs(&top), Err(Errno::NOTCONN | Errno::CONNABORTED)).then_some((path, mount))
 }
 
 pub(super) fn our_mount_at(path: &Path) -> Option<Mount> {

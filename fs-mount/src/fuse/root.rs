@@ -44,7 +44,8 @@ impl Root {
     /// Returns the answer that the kernel gets in place of a lookup's, if they differ. Programs that open files by
     /// handles, such as NFS servers, walk upwards: to the top folder, or past it from a folder that was moved out.
     ///
-    /// A name leads to the top folder only if that was moved below a directory that the kernel still has below it.
+    /// Another mount may move a directory out of the top folder, and the top folder into that directory. The kernel still
+    /// has the old tree, in which this is a loop. So a lookup of the top folder by a name gives ELOOP.
     pub(super) fn instead_of(self, by_name: bool, result: &Result<Done, Errno>) -> Option<Result<Done, Errno>> {
         match result {
             _ if self.0 == Ino::ROOT => None,

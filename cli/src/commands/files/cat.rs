@@ -37,10 +37,10 @@ impl OnFiles for Cat {
         each(&self.path, |typed| {
             let path = at.path(typed)?;
             let look = || at.tree.look(&path).map_err(cannot("read", &path));
-            let (mut found, mut awaited) = (look()?, None);
+            let (mut found, mut waits) = (look()?, self.wait);
             // The writer may put a new file in the place of the one that it has open.
-            while self.wait && awaited.replace(found.ino) != Some(found.ino) {
-                wait_for_writers(at, &path, found.ino)?;
+            while waits {
+                waits = wait_for_writers(at, &path, found.ino)?;
                 found = look()?;
             }
             let writers = Writers::look(at, found.ino);

@@ -121,13 +121,14 @@ impl Writers {
 }
 
 /// Waits until nobody has the file open for writing, or locked. A mount that does not answer may be writing too.
-pub(super) fn wait_for_writers(at: &Connected, path: &TreePath, ino: Ino) -> Result<(), Failure> {
+/// Returns whether there was a wait.
+pub(super) fn wait_for_writers(at: &Connected, path: &TreePath, ino: Ino) -> Result<bool, Failure> {
     const SILENT: &str = "a mount does not say whether it is open there";
     let (mut last, mut silent_since) = (None, None);
     loop {
         let users = Users::of(at, ino)?;
         let reason = match users.writer() {
-            None if !users.has_silent_mount => return Ok(()),
+            None if !users.has_silent_mount => return Ok(last.is_some()),
             None if silent_since.get_or_insert_with(Instant::now).elapsed() > SILENCE_MAX => {
                 let advice = "Without --wait, the file is read as it is";
                 return Err(Failure::Unreachable(format!("{}: {SILENT}. {advice}", path.plain())));

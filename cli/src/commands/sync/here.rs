@@ -191,7 +191,7 @@ fn thing(about: &Metadata, at: &Path) -> io::Result<Option<Thing>> {
     let (time, body) = if about.is_dir() {
         (0, if is_mount_point(at) { Body::MountPoint } else { Body::Folder })
     } else if about.is_file() {
-        // A fetched file has the tree's time, which may be just as new. The next change cannot get that time again.
+        // Only a time that the kernel has set can come again with the next change. A fetched file has the tree's time.
         let is_stamped = (about.ctime(), about.ctime_nsec()) == (about.mtime(), about.mtime_nsec());
         let mark = if is_stamped { mark(nanos, jiff::Timestamp::now()) } else { nanos };
         (nanos, Body::File { size: about.len(), mark })
