@@ -57,6 +57,8 @@ const PAUSE: u64 = 16 * WINDOW;
 const JUMPS_FIRST: u32 = 32;
 const JUMPS_NEXT: u32 = 8;
 const JUMPS_PAUSE: u32 = 1_024;
+/// A file that is shorter than a window needs fewer jumps, but more than the first read.
+const JUMPS_MIN: u32 = 2;
 /// A file is small enough to keep if this many like it fit into the cache: 16 MiB by default.
 const KEPT_FILES_IN_CACHE: usize = 16;
 /// The most opens, readers of one file, and files with jumps that are remembered. With more readers, random reads would
@@ -220,7 +222,9 @@ impl ReadAhead {
     fn share_of_room(&self, copies: &Copies, now: u64) -> u64 {
         let recent = self.readers.iter().take_while(|reader| now <= reader.read_at + PATTERN_US);
         let others = recent.filter(|reader| reader.asked > reader.reached.next_multiple_of(WINDOW)).count() as u64;
-        AHEAD_MAX.min(room_in_shell(copies).max(AHEAD_MAX) / (others + 1))
+        // The shell also holds the window that is being read, and the last one ahead is fetched as a whole.
+        let fits = room_in_shell(copies).saturating_sub(2 * WINDOW).max(WINDOW);
+        AHEAD_MAX.min(fits).min(room_in_shell(copies).max(AHEAD_MAX) / (others + 1))
     }
 
     fn remember(&mut self, reader: Reader) {
@@ -257,7 +261,8 @@ impl ReadAhead {
         let largest = (known.copies.caching.bytes / KEPT_FILES_IN_CACHE) as u64;
         let inode = known.inode(ino).filter(|inode| inode.size <= largest)?;
         let jumps = self.jumps.iter().position(|jumps| jumps.ino == ino).and_then(|at| self.jumps.remove(at));
-        let left = jumps.filter(|jumps| jumps.content == inode.content).map_or(JUMPS_FIRST, |jumps| jumps.left);
+        let first = JUMPS_MIN.max((inode.size.min(WINDOW) * u64::from(JUMPS_FIRST) / WINDOW) as u32);
+        let left = jumps.filter(|jumps| jumps.content == inode.content).map_or(first, |jumps| jumps.left);
         let is_due = left <= 1 && self.layouts.get(window, inode).is_none();
         let left = if is_due { JUMPS_NEXT } else { left.saturating_sub(1) };
         self.jumps.push_front(Jumps { ino, content: inode.content, left });

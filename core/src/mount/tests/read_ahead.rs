@@ -368,3 +368,32 @@ fn many_files_that_are_read_in_turn_share_the_room_for_guesses() {
     let unread = reader.prefetched.iter().filter(|part| part.id.number > u64::from(4 * FILES)).count() as u32;
     assert!((FILES..=2 * FILES).contains(&unread), "{unread} slices");
 }
+
+#[test]
+fn a_reader_gets_no_more_guesses_than_a_small_cache_can_hold() {
+    let mut reader = Reader::new();
+    reader.script.mount.set_caching(Caching { bytes: 32 << 20, guesses: true });
+    let ino = reader.world.file("file");
+    for number in 1..=20 {
+        let data = WriteData::Slice(slice(number, MIB));
+        reader.world.run(&Cred::ROOT, Write { ino, at: WriteAt::End, data, kill_suid: false }).unwrap();
+    }
+    reader.stat(ino);
+    (0..10 * MIB + MIB / 2).step_by(MIB as usize / 2).for_each(|at| drop(reader.read(ino, at, MIB / 2)));
+    reader.stat(Ino::ROOT);
+    let held = reader.prefetched.iter().filter(|part| part.id.number > 10).count();
+    assert!((2..=4).contains(&held), "{held} slices of 1 MiB, in a room of 4 MiB");
+}
+
+#[test]
+fn a_file_just_above_the_short_ones_is_fetched_after_a_few_jumps() {
+    let mut reader = Reader::new();
+    let (ino, data) = (reader.world.file("file"), WriteData::Slice(slice(1, 92_000)));
+    reader.world.run(&Cred::ROOT, Write { ino, at: WriteAt::End, data, kill_suid: false }).unwrap();
+    reader.stat(ino);
+    reader.read(ino, 0, 64);
+    assert_eq!(reader.prefetched, [], "a look at its head fetches nothing more");
+    let before = reader.round_trips;
+    (1..20).for_each(|jump| drop(reader.read(ino, jump * 37_000 % 80_000, 64)));
+    assert_eq!((reader.round_trips - before, reader.prefetched.len()), (2, 1));
+}
