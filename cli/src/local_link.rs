@@ -170,6 +170,10 @@ impl Link for LocalLink {
         });
     }
 
+    fn may_read_gaps(&self) -> bool {
+        true
+    }
+
     /// Fetches only parts of files that are too large to keep. The others are probably in the page cache.
     fn prefetch(&self, part: SlicePart, keep: bool) {
         let Some(node) = self.node().filter(|_| !keep && !self.takes_turns) else { return };

@@ -16,6 +16,7 @@ use crate::fuse::{Caller, Device, Forgetting, Kept, Kernel, OnDone, Who, groups_
 use crate::link::{Link, OnParts, OnPlaced};
 use crate::metrics::{Counting, Metrics};
 use crate::poison::unpoisoned;
+use crate::spans;
 use baton_core::mount::{
     Caching, Call, CallId, Config, Done, Durable, Forget, Handle, Input, MountMachine, Output, Part, Patience,
     SliceFault, Stats, Valid,
@@ -403,13 +404,18 @@ impl Client {
                 let client = self.clone();
                 let done: OnParts = Box::new(move |outcome| client.drive(Input::Got { call, outcome }));
                 match self.link.get() {
+                    Some(link) if parts.len() > 1 && link.may_read_gaps() => {
+                        let (spans, cuts) = spans::join(parts);
+                        link.get(spans, Box::new(move |spans| done(spans.map(|spans| cuts.parts_of(&spans)))));
+                    }
                     Some(link) => link.get(parts, done),
                     None => done(Err(SliceFault::Unreachable)),
                 }
             }
-            Output::Prefetch { part, keep } => {
+            Output::Prefetch { parts, keep } => {
                 if let Some(link) = self.link.get() {
-                    link.prefetch(part, keep);
+                    let parts = if link.may_read_gaps() { spans::join(parts).0 } else { parts };
+                    parts.into_iter().for_each(|part| link.prefetch(part, keep));
                 }
             }
             Output::Groups { call } => {

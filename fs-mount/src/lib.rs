@@ -20,6 +20,7 @@ pub mod metrics;
 mod node;
 mod poison;
 mod prefetched;
+mod spans;
 pub mod tree;
 mod watch;
 

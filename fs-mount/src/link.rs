@@ -27,6 +27,11 @@ pub trait Link: Send + Sync {
     /// Reads all of these parts of slices.
     fn get(&self, parts: Vec<SlicePart>, done: OnParts);
 
+    /// Whether the node also gives out the overwritten bytes between the parts of a file. Only an operator gets them.
+    fn may_read_gaps(&self) -> bool {
+        false
+    }
+
     /// Starts to fetch a part that will probably be read soon, if that saves time. With `keep`, it is cached too.
     fn prefetch(&self, _part: SlicePart, _keep: bool) {}
 }

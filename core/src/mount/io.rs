@@ -74,9 +74,9 @@ pub enum Output {
         call: CallId,
         parts: Vec<SlicePart>,
     },
-    /// A program will probably read this part soon. The shell may fetch it now.
+    /// A program will probably read these parts soon. The shell may fetch them now.
     Prefetch {
-        part: SlicePart,
+        parts: Vec<SlicePart>,
         /// Whether the file is small enough to stay in a cache after it was read.
         keep: bool,
     },

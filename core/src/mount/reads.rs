@@ -34,8 +34,8 @@ impl MountMachine {
     pub(super) fn layout_came(&mut self, guess: &ReadLayout, reply: Reply) {
         let layout = if let Reply::Done(Answer::Layout(layout)) = reply { Some(layout) } else { None };
         if let Some(layout) = &layout {
-            let keep = layout.size <= self.copies.caching.bytes as u64 / 4;
-            self.out.extend(parts(&layout.pieces).into_iter().map(|part| Output::Prefetch { part, keep }));
+            let (parts, keep) = (parts(&layout.pieces), layout.size <= self.copies.caching.bytes as u64 / 4);
+            self.out.extend((!parts.is_empty()).then_some(Output::Prefetch { parts, keep }));
         }
         self.read_ahead.answered(guess, layout, &self.copies, self.now);
         self.wake();

@@ -4,6 +4,7 @@
 //! When the stream breaks or falls silent, the link tries the next address, and the session goes on there. The link
 //! also moves to a node that serves the mount better: see [`choice`]. It never moves to another cluster.
 
+mod cache;
 mod choice;
 mod slices;
 mod stream;
@@ -85,6 +86,10 @@ impl Link for GrpcLink {
 
     fn get(&self, parts: Vec<SlicePart>, done: OnParts) {
         self.slices.get(parts, done);
+    }
+
+    fn may_read_gaps(&self) -> bool {
+        self.slices.is_operator()
     }
 
     fn prefetch(&self, part: SlicePart, keep: bool) {

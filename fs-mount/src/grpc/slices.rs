@@ -1,5 +1,6 @@
 //! Carries slices between a mount and its node, on a connection of their own.
 
+use super::cache::Parts;
 use super::choice::Known;
 use crate::link::{OnParts, OnPlaced};
 use crate::poison::unpoisoned;
@@ -8,7 +9,7 @@ use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::{Ino, SliceId};
 use baton_proto::{GetSlice, PutSlice, SlicesClient, Summed};
 use bytes::Bytes;
-use moka::sync::Cache;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
@@ -18,24 +19,16 @@ use tonic::transport::Channel;
 
 /// The most slices that are sent to a node at once. More would only take the disks' time from other mounts' slices.
 const PUTS_MAX: usize = 16;
+/// The most parts that one read fetches at once.
+const GETS_MAX: usize = 128;
 /// The most parts that are fetched ahead at once: half of the requests that a guest may have by default.
 const PREFETCHES_MAX: usize = 16;
 /// The most parts that wait for their readers: enough for two readers of files whose slices are of the smallest size.
 const PREFETCHED_MAX: usize = 256;
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
-/// The memory that a cached part takes in addition to its bytes.
-const CACHED_BESIDE: u32 = 256;
 /// A part smaller than this is copied out of its receive buffer. Otherwise the small part would keep the whole buffer
 /// in memory.
 const RECEIVED_WITH: usize = 16 << 10;
-
-/// The slice, offset and length of a part. Programs and the kernel read in fixed sizes, so they ask for exactly the
-/// same parts again. A slice never changes, so a cached part is never stale.
-type PartKey = (SliceId, u32, u32);
-
-fn key(part: &SlicePart) -> PartKey {
-    (part.id, part.at, part.len)
-}
 
 /// A part that a read needs, and its bytes if they are fetched ahead.
 type Wanted = (Option<Claim>, SlicePart);
@@ -44,7 +37,7 @@ pub(super) struct Slices {
     bulk: Arc<Bulk>,
     puts: Arc<Semaphore>,
     prefetches: Arc<Semaphore>,
-    cache: Cache<PartKey, Bytes>,
+    cache: Parts,
     prefetched: Arc<Mutex<Prefetched>>,
     runtime: Handle,
 }
@@ -52,14 +45,15 @@ pub(super) struct Slices {
 impl Slices {
     /// `cache_bytes` is the most memory that cached and prefetched parts may take.
     pub(super) fn new(bulk: Arc<Bulk>, cache_bytes: u64, runtime: Handle) -> Slices {
-        let cache = Cache::builder()
-            .weigher(|_: &PartKey, bytes: &Bytes| bytes.len() as u32 + CACHED_BESIDE)
-            .max_capacity(cache_bytes / 4 * 3)
-            .build();
+        let cache = Parts::new(cache_bytes / 4 * 3);
         let prefetched = Arc::new(Mutex::new(Prefetched::new(PREFETCHED_MAX, cache_bytes / 4)));
         runtime.spawn(sweep(prefetched.clone()));
         let [puts, prefetches] = [PUTS_MAX, PREFETCHES_MAX].map(|max| Arc::new(Semaphore::new(max)));
         Slices { bulk, puts, prefetches, cache, prefetched, runtime }
+    }
+
+    pub(super) fn is_operator(&self) -> bool {
+        self.bulk.is_operator.load(Ordering::SeqCst)
     }
 
     pub(super) fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) -> AbortHandle {
@@ -75,7 +69,7 @@ impl Slices {
     pub(super) fn get(&self, parts: Vec<SlicePart>, done: OnParts) {
         let claim = |part| (unpoisoned(self.prefetched.lock()).claim(&part, Instant::now()), part);
         let parts: Vec<Wanted> = parts.into_iter().map(claim).collect();
-        let here = |(claim, part): &Wanted| claim.as_ref().and_then(Claim::now).or_else(|| self.cache.get(&key(part)));
+        let here = |(claim, part): &Wanted| claim.as_ref().and_then(Claim::now).or_else(|| self.cache.get(part));
         if let Some(here) = parts.iter().map(here).collect() {
             return done(Ok(here));
         }
@@ -87,6 +81,9 @@ impl Slices {
 
     pub(super) fn prefetch(&self, part: SlicePart, keep: bool) {
         let Some(tell) = unpoisoned(self.prefetched.lock()).add(&part, Instant::now()) else { return };
+        if keep {
+            self.cache.note_window(&part);
+        }
         let (bulk, prefetches, cache) = (self.bulk.clone(), self.prefetches.clone(), self.cache.clone());
         self.runtime.spawn(async move {
             let _room = prefetches.acquire_owned().await;
@@ -108,15 +105,18 @@ async fn sweep(prefetched: Arc<Mutex<Prefetched>>) {
 /// The connection that carries slices to the mount's present node.
 pub(super) struct Bulk {
     channel: Mutex<Option<Channel>>,
+    /// Whether that node is sure to take the mount for an operator.
+    is_operator: AtomicBool,
     known: Arc<Known>,
 }
 
 impl Bulk {
     pub(super) fn new(known: Arc<Known>) -> Bulk {
-        Bulk { channel: Mutex::default(), known }
+        Bulk { channel: Mutex::default(), is_operator: AtomicBool::new(false), known }
     }
 
-    pub(super) fn set(&self, channel: Channel) {
+    pub(super) fn set(&self, channel: Channel, is_operator: bool) {
+        self.is_operator.store(is_operator, Ordering::SeqCst);
         *unpoisoned(self.channel.lock()) = Some(channel);
     }
 
@@ -127,36 +127,31 @@ impl Bulk {
     }
 }
 
-/// Gets all parts at once, each on its own stream.
-async fn get_all(
-    client: Option<SlicesClient>,
-    cache: Cache<PartKey, Bytes>,
-    parts: Vec<Wanted>,
-) -> Result<Vec<Bytes>, SliceFault> {
+/// Gets many parts at once, each on its own stream.
+async fn get_all(client: Option<SlicesClient>, cache: Parts, parts: Vec<Wanted>) -> Result<Vec<Bytes>, SliceFault> {
     let client = client.ok_or(SliceFault::Unreachable)?;
     let mut getting = tokio::task::JoinSet::new();
     let mut got = vec![Bytes::new(); parts.len()];
-    for (at, part) in parts.into_iter().enumerate() {
-        let (client, cache) = (client.clone(), cache.clone());
-        getting.spawn(async move { (at, get(client, cache, part).await) });
-    }
-
-    while let Some(done) = getting.join_next().await {
+    let mut parts = parts.into_iter().enumerate();
+    loop {
+        for (at, part) in parts.by_ref().take(GETS_MAX - getting.len()) {
+            let (client, cache) = (client.clone(), cache.clone());
+            getting.spawn(async move { (at, get(client, cache, part).await) });
+        }
+        let Some(done) = getting.join_next().await else { return Ok(got) };
         let (at, outcome) = done.map_err(|_| SliceFault::Unreachable)?;
         got[at] = outcome?;
     }
-    Ok(got)
 }
 
-async fn get(client: SlicesClient, cache: Cache<PartKey, Bytes>, (claim, part): Wanted) -> Result<Bytes, SliceFault> {
-    let key = key(&part);
+async fn get(client: SlicesClient, cache: Parts, (claim, part): Wanted) -> Result<Bytes, SliceFault> {
     let known = match claim {
         Some(claim) => claim.wait().await,
-        None => cache.get(&key),
+        None => cache.get(&part),
     };
     match known {
         Some(bytes) => Ok(bytes),
-        None => fetch(client, part).await.inspect(|bytes| cache.insert(key, bytes.clone())),
+        None => fetch(client, part.clone()).await.inspect(|bytes| cache.keep(&part, bytes.clone())),
     }
 }
 

@@ -7,6 +7,7 @@ use crate::node::connect_twice;
 use crate::poison::unpoisoned;
 use baton_core::mount::Input;
 use baton_core::session::{ToMount, ToNode};
+use baton_core::types::Rights;
 use baton_proto::connection::{Credentials, NotConnected, innermost, is_socket};
 use baton_proto::v1::mount_client::MountClient;
 use baton_proto::{MESSAGE_MAX, Standing, in_messages, v1};
@@ -205,7 +206,8 @@ impl Connector {
             Moves::AtOnce if self.line.was_open.load(Ordering::SeqCst) => Moves::Later,
             moves => moves,
         };
-        self.bulk.set(bulk);
+        // An ordinary user at a socket has other rights, and a guest may have the same.
+        self.bulk.set(bulk, client.rights() == Rights::USUAL && !self.me.is_guest());
         self.line.begin(outgoing);
         client.drive(Input::Linked);
         tracing::info!("connected to {address}");

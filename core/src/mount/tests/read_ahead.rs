@@ -110,7 +110,7 @@ impl Reader {
             let next = self.script.out.extract_if(.., |output| !matches!(output, Output::Tell(_))).next();
             match next {
                 Some(Output::Respond { outcome, .. }) => return outcome.unwrap(),
-                Some(Output::Prefetch { part, .. }) => self.prefetched.push(part),
+                Some(Output::Prefetch { parts, .. }) => self.prefetched.extend(parts),
                 Some(Output::Get { call, parts }) => {
                     let parts = parts.iter().map(|part| bytes((part.id.number as u32 - 1) * MIB + part.at, part.len));
                     self.script.give(Input::Got { call, outcome: self.fault.take().map_or(Ok(parts.collect()), Err) });

@@ -233,6 +233,18 @@ fn the_users_of_a_mount_without_root_work_in_their_private_folders() {
     assert!(try_sh(mount.dir(), "cat home/f").err.contains("Permission denied"));
 }
 
+/// An operator's mount would fetch the overwritten bytes too, and a guest may not.
+#[test]
+fn a_guest_reads_a_file_with_small_overwrites() {
+    let site = Site::start(1);
+    let (own, guest) = (site.cluster.mount(), site.mount("bob", "--read-only"));
+    sh(
+        own.dir(),
+        "dd if=/dev/urandom of=f bs=1M count=1; for at in 3 9 40; do echo x | dd of=f bs=1k seek=$at conv=notrunc; done",
+    );
+    assert_eq!(sh(guest.dir(), "cksum f"), sh(own.dir(), "cksum f"));
+}
+
 #[test]
 fn a_read_only_mount_changes_nothing() {
     let mut site = Site::start(1);

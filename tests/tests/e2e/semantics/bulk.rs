@@ -4,7 +4,7 @@ use super::ahead::{held_file, is_delegated, mount};
 use super::{TRIES_FOR, is_linux_at_least};
 use baton_tests::harness::load::Stops;
 use baton_tests::harness::{
-    Cluster, Delay, Mount, Narrow, Place, Up, eventually, eventually_ok, folder, number_from_env, sh, sized,
+    Cluster, Delay, Mount, Narrow, Place, Up, eventually, eventually_ok, folder, number_from_env, random, sh, sized,
 };
 use rustix::fs::{OFlags, XattrFlags, getxattr, listxattr, setxattr};
 use std::fs::File;
@@ -391,6 +391,31 @@ fn random_reads_in_a_small_table_ask_few_questions_and_see_changes() {
     File::options().write(true).open(&table).unwrap().write_all_at(b"changed", 2 << 20).unwrap();
     read_all(&file);
     drop(file);
+}
+
+/// Returns the bytes that a cluster's only node reads from its files during some work.
+fn read_by_node(cluster: &mut Cluster, work: impl FnOnce()) -> u64 {
+    let counts = format!("/proc/{}/io", cluster.process(1).id());
+    let read = || std::fs::read_to_string(&counts).unwrap().split_whitespace().nth(1).unwrap().parse::<u64>().unwrap();
+    let before = read();
+    work();
+    read() - before
+}
+
+#[test]
+fn a_file_with_many_small_overwrites_is_read_with_few_requests() {
+    const SIZE: usize = 2 << 20;
+    let mut cluster = Cluster::start_in(&[folder("node")]);
+    let (writer, reader, mut bytes) = (cluster.mount(), cluster.mount(), random(1, SIZE));
+    std::fs::write(writer.path("file"), &bytes).unwrap();
+    let file = File::options().write(true).open(writer.path("file")).unwrap();
+    for at in (0..SIZE).step_by(1_024) {
+        bytes[at..at + 7].copy_from_slice(b"patched");
+        file.write_all_at(b"patched", at as u64).unwrap();
+    }
+    file.sync_all().unwrap();
+    let read = read_by_node(&mut cluster, || assert!(std::fs::read(reader.path("file")).unwrap() == bytes));
+    assert!(read < 8 * SIZE as u64, "the node has read {read} bytes");
 }
 
 #[test]
