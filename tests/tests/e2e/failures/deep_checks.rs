@@ -2,7 +2,8 @@
 
 use super::bad_disks::{Contents, flip};
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, ThinDisk, eventually, random};
+use baton_tests::harness::{Cluster, HangingDisk, ThinDisk, eventually, random, sh};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -74,6 +75,27 @@ fn leader_stays_during_checks_under_load() -> bool {
         assert!(written > 20, "{written} files are too little load");
     });
     term(&cluster) == before
+}
+
+/// The disk holds the check up, so that a program is sure to free the slice meanwhile.
+#[test]
+fn a_deep_check_does_not_complain_of_a_slice_that_is_freed_meanwhile() {
+    let disk = HangingDisk::new();
+    let mut cluster = Cluster::start_in(&[disk.path().join("node")]);
+    let (mount, threads) = (cluster.mount(), format!("/proc/{}/task", cluster.process(1).id()));
+    sh(mount.dir(), "dd if=/dev/urandom of=file bs=100K count=1 conv=fsync");
+    let waits_for_disk = |thread: PathBuf| {
+        let read = |file| std::fs::read_to_string(thread.join(file)).unwrap_or_default();
+        read("comm").contains("bulk") && (read("wchan").contains("answer") || read("wchan").contains("fuse"))
+    };
+    let _held = disk.hold();
+    std::thread::scope(|scope| {
+        let check = scope.spawn(|| cluster.deep_check(&[]));
+        let is_reading = || std::fs::read_dir(&threads).unwrap().flatten().any(|thread| waits_for_disk(thread.path()));
+        eventually("the node reads the slice", Duration::from_secs(30), || is_reading().then_some(()));
+        sh(mount.dir(), ": > file; sync file");
+        check.join().unwrap().unwrap();
+    });
 }
 
 /// The check names an entry that the cluster would reach at its pace of a moment ago, and the cluster does not get there.
