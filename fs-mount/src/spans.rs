@@ -15,6 +15,9 @@ use std::ops::Range;
 
 /// The longest gap within a span. It takes about as long to carry as another request would.
 const GAP_MAX: u32 = 32 << 10;
+/// A gap of more than a page is at most this many times as long as the part behind it, so that few bytes travel in vain.
+const GAP_FACTOR: u32 = 4;
+const PAGE: u32 = 4_096;
 
 /// For each part: the number of its span, and its place there.
 pub(crate) struct Cuts(Vec<(usize, Range<usize>)>);
@@ -23,7 +26,8 @@ pub(crate) struct Cuts(Vec<(usize, Range<usize>)>);
 pub(crate) fn join(parts: Vec<SlicePart>) -> (Vec<SlicePart>, Cuts) {
     let (mut spans, mut last_of_slice) = (Vec::<SlicePart>::new(), BTreeMap::<_, usize>::new());
     let cut = |part: SlicePart| {
-        let follows = |span: &SlicePart| part.at.checked_sub(span.at + span.len).is_some_and(|gap| gap <= GAP_MAX);
+        let gap_max = part.len.saturating_mul(GAP_FACTOR).clamp(PAGE, GAP_MAX);
+        let follows = |span: &SlicePart| part.at.checked_sub(span.at + span.len).is_some_and(|gap| gap <= gap_max);
         let number = last_of_slice.get(&part.id).copied().filter(|last| follows(&spans[*last])).unwrap_or(spans.len());
         let (start, end) = (part.at, part.at + part.len);
         if number == spans.len() {
@@ -65,5 +69,12 @@ mod tests {
         let (spans, cuts) = join(parts.to_vec());
         assert_eq!(spans, [(1, 5, 15), (2, 0, 7), (1, far, 1), (1, 7, 2)].map(part));
         assert_eq!(cuts.parts_of(&Vec::from_iter(spans.iter().map(bytes_of))), parts.map(|part| bytes_of(&part)));
+    }
+
+    #[test]
+    fn a_short_part_is_not_worth_a_long_gap() {
+        let spans = |gap: u32, len| join(vec![part((1, 0, 1)), part((1, 1 + gap, len))]).0.len();
+        assert_eq!([spans(PAGE, 1), spans(GAP_MAX, 2 * PAGE)], [1, 1]);
+        assert_eq!([spans(PAGE + 1, 64), spans(GAP_MAX, PAGE), spans(GAP_MAX + 1, 1 << 20)], [2, 2, 2]);
     }
 }
