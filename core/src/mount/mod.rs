@@ -271,6 +271,7 @@ impl MountMachine {
         let unlocks = self.locks.end_before(&call);
         self.begin_own(unlocks);
         if let Some(outcome) = self.locks.settle(&call).or_else(|| self.settle_sync(&call)) {
+            self.note_lost_pages(&call, &outcome);
             return self.respond(id, outcome, Valid::default());
         }
         if let Some(written) = self.append_ahead(id, &cred, thread, &call) {
@@ -356,11 +357,7 @@ impl MountMachine {
         }
         let Some(running) = self.calls.end(id) else { return };
         let outcome = outcome.or_else(|why| self.kernel.instead_of(running.reason(why), &running.call));
-        if let (Some(ino), &Err(why)) = (running.call.writes_mapped(), &outcome)
-            && self.delegations.losses.add_mapped(ino)
-        {
-            self.out.push(Output::PagesLost { ino, why });
-        }
+        self.note_lost_pages(&running.call, &outcome);
         let valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
         if outcome.is_ok() && valid.pages != Pages::Known {
             self.guess_after(&running.call, &running.cred);
@@ -376,6 +373,15 @@ impl MountMachine {
         // Notices to the kernel come after the answer that they may take back.
         self.with_kernel(|kernel, mount| kernel.answered(id, &running.call, mount));
         self.answer_who_holds();
+    }
+
+    /// Notes the loss if a call has failed to write mapped pages. The kernel does not try again.
+    fn note_lost_pages<T>(&mut self, call: &Call, outcome: &Result<T, Errno>) {
+        if let (Some(ino), &Err(why)) = (call.writes_mapped(), outcome)
+            && self.delegations.losses.add_mapped(ino, self.now)
+        {
+            self.out.push(Output::PagesLost { ino, why });
+        }
     }
 
     fn respond(&mut self, call: CallId, outcome: Result<Done, Errno>, valid: Valid) {

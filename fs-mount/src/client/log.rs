@@ -34,7 +34,8 @@ pub(super) fn fenced(lost: usize, unlocked: &[Ino], unsaved: &[Ino]) {
             count = unsaved.len(),
             first = ?&unsaved[..unsaved.len().min(16)],
             "the last changes of these inodes may be lost, because the session ended; \
-             their next write, rename, close and fsync fail with EIO"
+             their next write, link, rename, close and fsync fail with EIO, and so does the next append or mkdir \
+             under a lost name"
         );
     }
     tracing::error!(

@@ -46,7 +46,7 @@ pub(crate) struct Running {
     pub(crate) sought_target: bool,
     /// Whether a change has had its one chance to get a delegation.
     pub(crate) sought_delegation: bool,
-    /// Whether the mount had lost changes when the call began.
+    /// Whether any report of a loss was due when the call began. Some stay due for ever, which costs each rename a lookup.
     pub(crate) follows_loss: bool,
     /// The slice being stored.
     slice: Option<SliceId>,

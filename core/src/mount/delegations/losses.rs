@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The least time for which `fsync` goes on to fail after the first failure. Several programs may have lost changes in one
 /// directory, and each of them opens it only for its `fsync`. A writer's last close ends this time, because the writer may try again.
 const REPEATED_US: u64 = 2_000_000;
+/// Further lost pages of a file are logged only if no others were for this long.
+const LOG_PAUSE_US: u64 = 10_000_000;
 /// The most objects, and the most names.
 const LOST_MAX: usize = 4 * DELEGATED_MAX;
 
@@ -39,6 +41,8 @@ pub(crate) struct Losses {
     closed_early: BTreeSet<Ino>,
     /// The names that may be missing. A program that opens one again would begin a new file without its first part.
     names: BTreeSet<(Ino, Name)>,
+    /// The time at which lost pages were last logged.
+    logged: u64,
     /// The mounted sub-folder, which takes the place of the root.
     pub(crate) top: Option<Ino>,
 }
@@ -49,10 +53,13 @@ impl Losses {
         self.make_due(ino, &ALL_REPORTS);
     }
 
-    /// Notes that a mapped page could not be written. Returns whether that is news. The kernel makes `fsync` and `close`
+    /// Notes that a mapped page could not be written. Returns whether to log that. The kernel makes `fsync` and `close`
     /// fail by itself, but a linker calls neither before it renames its output.
-    pub(crate) fn add_mapped(&mut self, ino: Ino) -> bool {
-        let is_news = !self.has(ino, Report::Rename);
+    pub(crate) fn add_mapped(&mut self, ino: Ino, now: u64) -> bool {
+        let is_news = !self.has(ino, Report::Rename) || now >= self.logged + LOG_PAUSE_US;
+        if is_news {
+            self.logged = now;
+        }
         self.make_due(ino, &[Report::Link, Report::Rename]);
         is_news
     }
@@ -98,7 +105,8 @@ impl Losses {
         }
     }
 
-    /// Whether an operation fails, because it creates a lost name. Any change of that name ends the report.
+    /// Whether an operation fails, because it would have gone on with the content of a lost name. Any change of that
+    /// name ends the report.
     pub(super) fn report_name(&mut self, op: &Op) -> bool {
         if self.names.is_empty() {
             return false;
@@ -107,7 +115,11 @@ impl Losses {
         for (dir, name) in op.names() {
             was_lost |= self.names.remove(&(dir, name.clone()));
         }
-        was_lost && matches!(op, Op::Create(_) | Op::Mkdir(_))
+        match op {
+            // A build that makes its files anew must not stop once for each of them.
+            Op::Create(create) => was_lost && !create.truncate && !create.exclusive,
+            op => was_lost && matches!(op, Op::Mkdir(_)),
+        }
     }
 
     /// Notes that the last program has closed the object.

@@ -430,6 +430,20 @@ fn the_first_creation_of_a_lost_name_fails() {
     assert!(!fails(Call::Do(Unlink { dir: DIR, name: name("arrived") }.into())) && !fails(create(name("arrived"))));
 }
 
+/// Otherwise `make` would have to be run once for each file that was lost.
+#[test]
+fn a_lost_name_can_be_made_anew_at_once() {
+    for (exclusive, truncate) in [(true, false), (false, true)] {
+        let mut s = Script::with_a_new_file();
+        s.gone(1);
+        s.welcome(2);
+        s.out.clear();
+        let (name, read, write) = (Name::first(), false, true);
+        s.call(Call::Create(Create { dir: DIR, name, mode: 0o666, exclusive, truncate, read, write }));
+        assert_eq!(s.outcomes(), []);
+    }
+}
+
 #[test]
 fn programs_that_sync_one_after_the_other_all_hear_of_a_loss() {
     let mut s = Script::with_a_new_file();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::limits::FILE_SIZE_MAX;
 use crate::meta::locks::{FileLock, InTheWay, LockOwner};
-use crate::meta::ops::ForgetBroken;
+use crate::meta::ops::{ForgetBroken, Link};
 
 impl Script {
     fn open(&mut self) -> Handle {
@@ -278,6 +278,27 @@ fn after_a_break_of_its_locks_a_program_writes_nothing_until_it_closes_the_file(
     s.open();
     s.call(write(9));
     assert!(matches!(s.commands()[..], [Op::Write(_)]), "it is a file like any other again");
+}
+
+#[test]
+fn a_mapped_page_that_is_refused_for_a_lost_lock_counts_as_lost() {
+    let mut s = Script::connected();
+    let handle = s.open();
+    s.call(lock(1, false));
+    s.done(1);
+    s.says(ToMount::LocksBroken { ino: Ino(5) });
+    let is_logged = |s: &mut Script| {
+        s.out.clear();
+        s.writes_back();
+        s.out.iter().any(|output| matches!(output, Output::PagesLost { ino: Ino(5), why: Errno::EIO }))
+    };
+    assert_eq!([is_logged(&mut s), is_logged(&mut s)], [true, false]);
+    s.wait(10_000_000);
+    assert!(is_logged(&mut s), "a later loss is logged too");
+    s.call(Call::Release(handle));
+    s.out.clear();
+    let link = s.call(Call::Do(Link { ino: Ino(5), dir: Ino::ROOT, name: Name::first() }.into()));
+    assert_eq!(s.outcomes(), [(link, Err(Errno::EIO))]);
 }
 
 #[test]

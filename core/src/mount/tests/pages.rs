@@ -80,7 +80,7 @@ impl Script {
         forgotten
     }
 
-    fn writes_back(&mut self) -> CallId {
+    pub(super) fn writes_back(&mut self) -> CallId {
         let data = Bytes::from_static(b"x");
         self.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true })
     }
