@@ -21,7 +21,7 @@ const KEYS_OF_OBJECT: usize = 12;
 const KEYS_OF_EXTENT: usize = 4;
 /// The least room that an attribute takes in its object's list: `user.a`, and a zero.
 const XATTR_NAME_MIN: usize = 7;
-/// Each tick frees [`REAPED_KEYS`] more for so many objects that are due, up to [`EXTRA_SHARES_MAX`] times.
+/// For every `BACKLOG` objects that are due, a tick frees another [`REAPED_KEYS`], up to [`EXTRA_SHARES_MAX`] times.
 const BACKLOG: usize = 8_192;
 const EXTRA_SHARES_MAX: usize = 3;
 
@@ -66,7 +66,7 @@ impl Reaping {
         // If the state store lags, each tick still queues one command, so that the work comes to an end.
         let waiting = here.state.read().waiting();
         let usual = if waiting > WAITING_CHANGES_SOON { 1 } else { REAPED_KEYS };
-        // A backlog goes before that, but must not bring the leader to stop proposing.
+        // A backlog is freed even then, but only up to half of the lag at which the leader stops proposing.
         let extra = if waiting > WAITING_CHANGES_MAX / 2 { 0 } else { EXTRA_SHARES_MAX.min(self.due.len() / BACKLOG) };
         let most = usual + extra * REAPED_KEYS;
         let mut keys = 0;
