@@ -278,15 +278,14 @@ pub(crate) fn leave(client: &Client, mountpoint: &Path, take_signal: impl Fn() -
             }
         }
     }
-    let is_settled = client.settle();
+    let (is_settled, is_silent) = (client.settle(), client.is_cluster_silent());
     client.say_goodbye();
     if is_settled {
         return Ok(());
     }
     let at = mountpoint.display();
-    let loss = Failure::Unreachable(format!(
-        "changes in {at} that were not synced may be lost: the cluster did not confirm them"
-    ));
+    let why = format!("changes in {at} that were not synced may be lost: the cluster did not confirm them");
+    let loss = if is_silent { Failure::Unreachable(why) } else { Failure::Failed(why) };
     // The loss is printed now, because the command returns only its first failure.
     loss.tell();
     Err(Failure::Told(loss.code()))

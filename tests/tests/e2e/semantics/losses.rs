@@ -165,7 +165,8 @@ fn a_frozen_holder_is_fenced_and_its_programs_hear_of_the_loss() {
     drop((file, second));
     eventually("the error is gone", PATIENCE, || File::open(a.path("file")).unwrap().sync_all().ok());
     a.process().signal(Signal::TERM);
-    assert!(!a.process().wait_for_end(PATIENCE).success() && a.process().said().contains("may be lost"));
+    assert_eq!(a.process().wait_for_end(PATIENCE).code(), Some(1), "the nodes could be reached");
+    assert!(a.process().said().contains("may be lost"));
 }
 
 #[test]
