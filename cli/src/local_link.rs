@@ -170,8 +170,8 @@ impl Link for LocalLink {
         });
     }
 
-    fn may_read_gaps(&self) -> bool {
-        true
+    fn reach(&self, part: &SlicePart) -> u32 {
+        unpoisoned(self.prefetched.lock()).reach(part)
     }
 
     /// Fetches only parts of files that are too large to keep. The others are probably in the page cache.

@@ -404,8 +404,8 @@ impl Client {
                 let client = self.clone();
                 let done: OnParts = Box::new(move |outcome| client.drive(Input::Got { call, outcome }));
                 match self.link.get() {
-                    Some(link) if parts.len() > 1 && link.may_read_gaps() => {
-                        let (spans, cuts) = spans::join(parts);
+                    Some(link) if parts.len() > 1 => {
+                        let (spans, cuts) = spans::join(parts, |part| link.reach(part));
                         link.get(spans, Box::new(move |spans| done(spans.map(|spans| cuts.parts_of(&spans)))));
                     }
                     Some(link) => link.get(parts, done),
@@ -414,8 +414,8 @@ impl Client {
             }
             Output::Prefetch { parts, keep } => {
                 if let Some(link) = self.link.get() {
-                    let parts = if link.may_read_gaps() { spans::join(parts).0 } else { parts };
-                    parts.into_iter().for_each(|part| link.prefetch(part, keep));
+                    let (spans, _) = spans::join(parts, |part| link.reach(part));
+                    spans.into_iter().for_each(|span| link.prefetch(span, keep));
                 }
             }
             Output::Groups { call } => {

@@ -27,9 +27,10 @@ pub trait Link: Send + Sync {
     /// Reads all of these parts of slices.
     fn get(&self, parts: Vec<SlicePart>, done: OnParts);
 
-    /// Whether the node also gives out the overwritten bytes between the parts of a file. Only an operator gets them.
-    fn may_read_gaps(&self) -> bool {
-        false
+    /// Returns the place in the slice up to which a request may go on beyond this part. Only an operator gets the
+    /// overwritten bytes between the parts of a file.
+    fn reach(&self, part: &SlicePart) -> u32 {
+        part.at + part.len
     }
 
     /// Starts to fetch a part that will probably be read soon, if that saves time. With `keep`, it is cached too.

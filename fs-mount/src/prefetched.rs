@@ -81,6 +81,11 @@ impl Prefetched {
         Some(claim)
     }
 
+    /// Returns the end of the bytes that were fetched ahead with this part, if any were. A longer request would miss them.
+    pub fn reach(&self, part: &SlicePart) -> u32 {
+        self.find(part).map_or(u32::MAX, |at| self.parts[at].part.at + self.parts[at].part.len)
+    }
+
     fn bytes(&self, counts: impl Fn(&Ahead) -> bool) -> u64 {
         self.parts.iter().filter(|ahead| counts(ahead)).map(|ahead| u64::from(ahead.part.len)).sum()
     }
@@ -136,6 +141,7 @@ mod tests {
         let tell = parts.add(&part(10, 6), now).unwrap();
         assert!(parts.add(&part(10, 6), now).is_none());
         assert!(parts.claim(&part(9, 2), now).or(parts.claim(&part(15, 2), now)).is_none());
+        assert_eq!([part(11, 2), part(15, 2)].map(|part| parts.reach(&part)), [16, u32::MAX]);
         let early = parts.claim(&part(12, 4), now).unwrap();
         let (bytes, _) = tokio::join!(early.wait(), async move { tell.send(Some("abcdef".into())) });
         assert_eq!(bytes.unwrap(), "cdef");

@@ -88,8 +88,8 @@ impl Link for GrpcLink {
         self.slices.get(parts, done);
     }
 
-    fn may_read_gaps(&self) -> bool {
-        self.slices.is_operator()
+    fn reach(&self, part: &SlicePart) -> u32 {
+        self.slices.reach(part)
     }
 
     fn prefetch(&self, part: SlicePart, keep: bool) {

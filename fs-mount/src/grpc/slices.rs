@@ -9,6 +9,7 @@ use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::{Ino, SliceId};
 use baton_proto::{GetSlice, PutSlice, SlicesClient, Summed};
 use bytes::Bytes;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -21,6 +22,9 @@ use tonic::transport::Channel;
 const PUTS_MAX: usize = 16;
 /// The most parts that one read fetches at once.
 const GETS_MAX: usize = 128;
+/// The longest pause for each [`GETS_MAX`] parts before a read begins again. A node remembers only so many parts that it
+/// has shown to a guest. Reads that all asked again at once would push each other's parts out for ever.
+const BACKOFF_MS: u64 = 20;
 /// The most parts that are fetched ahead at once: half of the requests that a guest may have by default.
 const PREFETCHES_MAX: usize = 16;
 /// The most parts that wait for their readers: enough for two readers of files whose slices are of the smallest size.
@@ -52,8 +56,11 @@ impl Slices {
         Slices { bulk, puts, prefetches, cache, prefetched, runtime }
     }
 
-    pub(super) fn is_operator(&self) -> bool {
-        self.bulk.is_operator.load(Ordering::SeqCst)
+    pub(super) fn reach(&self, part: &SlicePart) -> u32 {
+        match self.bulk.is_operator.load(Ordering::SeqCst) {
+            true => unpoisoned(self.prefetched.lock()).reach(part),
+            false => part.at + part.len,
+        }
     }
 
     pub(super) fn put(&self, id: SliceId, data: Bytes, file: Option<Ino>, done: OnPlaced) -> AbortHandle {
@@ -75,7 +82,13 @@ impl Slices {
         }
         let (client, cache) = (self.bulk.client(), self.cache.clone());
         self.runtime.spawn(async move {
-            done(get_all(client, cache, parts).await);
+            let rounds = (parts.len() / GETS_MAX) as u64;
+            let got = get_all(client, cache, parts).await;
+            if rounds > 0 && got == Err(SliceFault::Missing) {
+                let pause = RandomState::new().hash_one(()) % (BACKOFF_MS * rounds);
+                tokio::time::sleep(Duration::from_millis(pause)).await;
+            }
+            done(got);
         });
     }
 
