@@ -16,7 +16,9 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::Semaphore;
 
 /// The number of parts that are remembered at least: those of eight of the longest layouts, in less than a megabyte.
-const SHOWN_MIN: usize = 16_384;
+const SHOWN_MIN: u64 = 16_384;
+/// A larger quota remembers one part for so many of its bytes, which takes a twentieth of it at most.
+const QUOTA_OF_SHOWN: u64 = 2_048;
 /// A session has its own stream, and may watch the tree. It has a connection for each of the two, one for slices, and
 /// one with which it looks for a better node. The spare ones are for those that are just being closed.
 const STREAMS_OF_SESSION: usize = 2;
@@ -58,7 +60,7 @@ impl Account {
     pub(crate) fn show(&self, message: &ToMount) {
         let ToMount::Answer { reply: Reply::Done(Answer::Layout(layout)), .. } = message else { return };
         let [last, before] = &mut *unpoisoned(self.shown.lock());
-        if last.len() >= SHOWN_MIN {
+        if last.len() as u64 >= SHOWN_MIN.max(self.rights.bytes() / QUOTA_OF_SHOWN) {
             *before = std::mem::take(last);
         }
         for piece in &layout.pieces {
@@ -73,5 +75,35 @@ impl Account {
         let end = u64::from(at) + u64::from(len);
         let covers = |&(_, from, shown): &Part| end <= u64::from(from) + shown;
         unpoisoned(self.shown.lock()).iter().any(|parts| parts.range((id, 0, 0)..=(id, at, u64::MAX)).rev().any(covers))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use baton_core::meta::{Layout, Piece};
+    use baton_core::types::{SessionId, Version};
+
+    fn slice(number: u64) -> SliceId {
+        SliceId { session: SessionId(1), number }
+    }
+
+    /// Shows the layouts for a read of 1 MiB, in which every 128 bytes have an overwrite.
+    fn show_read(account: &Account, number: u64) {
+        let source = |at| PieceSource::Slice { id: slice(number), at, nodes: Vec::new() };
+        let pieces = Vec::from_iter((0..1 << 20).step_by(128).map(|at| Piece { len: 120, source: source(at) }));
+        for pieces in pieces.chunks(1_024) {
+            let layout = Layout { size: 0, content: Version::default(), pieces: pieces.to_vec() };
+            account.show(&ToMount::Answer { id: 0, reply: Reply::Done(Answer::Layout(layout)), facts: Vec::new() });
+        }
+    }
+
+    #[test]
+    fn the_parts_of_sixteen_reads_of_a_finely_patched_file_are_remembered_but_not_for_ever() {
+        let account = Account::new(Principal::default(), Rights::USUAL);
+        (0..16).for_each(|number| show_read(&account, number));
+        assert!(account.was_shown(slice(0), 0, 120) && !account.was_shown(slice(0), 0, 121));
+        (16..33).for_each(|number| show_read(&account, number));
+        assert!(!account.was_shown(slice(0), 0, 120));
     }
 }
