@@ -5,7 +5,7 @@
 //!
 //! A path in a mount of that cluster means its place in the tree. All other paths begin at the tree's root.
 
-use crate::commands::{admin, runtime};
+use crate::commands::{admin, runtime, told};
 use crate::failure::Failure;
 use crate::poison::unpoisoned;
 use crate::{credentials, local_network, names, sockets};
@@ -14,12 +14,15 @@ use baton_core::types::SessionId;
 use baton_fs_mount::fuse::{MountPoint, mount_points};
 use baton_fs_mount::tree::{Tree, TreePath, Why};
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves};
+use baton_proto::connection::is_socket;
 use baton_proto::v1::StatusRequest;
 use clap::Args;
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -98,8 +101,8 @@ impl Cluster {
     /// Connects to the cluster that a command with these paths means.
     pub(crate) fn connect(&self, typed: &[&OsStr]) -> Result<Connected, Failure> {
         let mounts = mount_points();
+        must_have_folder(typed, &[])?;
         let addresses = self.find(&mounts, typed, local_network::ANSWERED_WITHIN)?;
-        let mounts = mounts_of(&addresses, mounts, typed)?;
         let name = names::command();
         let patience = Patience { soft: true, waits_for_transfers: true, ..Patience::default() };
         let client = Client::new(ClientOptions { client: name.clone(), patience });
@@ -112,10 +115,13 @@ impl Cluster {
         };
         let link = GrpcLink::start(&client, options).map_err(Failure::io("start the connection's thread"))?;
         let tree = Tree::new(client.clone());
-        let connected = Connected { tree, at: Mutex::default(), addresses, name, mounts, client, link };
+        let mut connected = Connected { tree, at: Mutex::default(), addresses, name, mounts: Vec::new(), client, link };
         let began = Instant::now();
         while began.elapsed() < PATIENCE {
             if is_ready(&connected.client, &connected.link)? {
+                connected.mounts = mounts_of(&connected.addresses, mounts, typed)?;
+                // A mount is asked only now, because it would hang without its cluster.
+                must_have_folder(typed, &connected.mounts)?;
                 return Ok(connected);
             }
         }
@@ -191,6 +197,12 @@ impl Connected {
         Ok(path)
     }
 
+    /// Returns the place in the tree that a local path shows, if it lies in a mount.
+    pub(crate) fn mounted(&self, local: &OsStr) -> Option<TreePath> {
+        place_in(&self.mounts, &absolute(local))?;
+        self.path(local).ok()
+    }
+
     /// Treats every path from now on as one of the tree, whatever is mounted on this machine.
     pub(crate) fn forget_mounts(&mut self) {
         self.mounts.clear();
@@ -221,6 +233,27 @@ impl Drop for Connected {
     }
 }
 
+/// Fails if a path is relative and the current folder is gone, because the path would then mean another place.
+fn must_have_folder(typed: &[&OsStr], mounts: &[MountPoint]) -> Result<(), Failure> {
+    if typed.iter().any(|path| Path::new(path).is_relative()) && is_folder_gone(mounts) {
+        let why = "the current folder was removed or moved: enter it again, or type a whole path";
+        return Err(Failure::Failed(why.into()));
+    }
+    Ok(())
+}
+
+/// Whether the current folder has lost its path. In a mount, the kernel still gives the old one after another mount's change.
+fn is_folder_gone(mounts: &[MountPoint]) -> bool {
+    let Ok(path) = std::env::current_dir() else { return true };
+    let number = |path: &Path| path.metadata().map(|about| about.ino()).map_err(|error| error.kind());
+    directly_in(mounts, &path).is_some()
+        && match (number(Path::new(".")), number(&path)) {
+            (Ok(here), Ok(there)) => here != there,
+            (Err(ErrorKind::StaleNetworkFileHandle | ErrorKind::NotFound), _) | (_, Err(ErrorKind::NotFound)) => true,
+            _ => false,
+        }
+}
+
 /// Returns the mounts in which these paths and the current folder lie.
 fn meant<'m>(mounts: &'m [MountPoint], typed: &[&OsStr]) -> impl Iterator<Item = &'m MountPoint> {
     let paths = typed.iter().map(|path| absolute(path)).chain(std::env::current_dir());
@@ -235,25 +268,40 @@ fn mounts_of(addresses: &[String], mut mounts: Vec<MountPoint>, typed: &[&OsStr]
     if !mounts.iter().all(|mount| is_named(&mount.source)) {
         others.extend(meant(&mounts, typed).map(|mount| mount.source.clone()).filter(|source| !is_named(source)));
     }
-    if !others.is_empty() {
-        let runtime = runtime()?;
-        others.retain(|source| runtime.block_on(is_same_cluster(addresses, source)) == Some(true));
+    let mut same = Vec::new();
+    for source in others {
+        let lies_in_it = |path| place_in(&mounts, &absolute(path)).is_some_and(|(mount, _)| mount.source == source);
+        match runtime()?.block_on(is_same_cluster(addresses, &source)) {
+            Some(true) => same.push(source),
+            // A wrong guess would change another file than the user means.
+            None if typed.iter().copied().any(lies_in_it) => {
+                return Err(Failure::Failed(format!(
+                    "cannot tell whether the mount of {source} shows this cluster. Type the path from the tree's \
+                     root, or add {source} to --cluster if it does"
+                )));
+            }
+            _ => {}
+        }
     }
-    mounts.retain(|mount| is_named(&mount.source) || others.contains(&mount.source));
+    mounts.retain(|mount| is_named(&mount.source) || same.contains(&mount.source));
     Ok(mounts)
 }
 
 /// Whether a mount's source leads to the cluster at these addresses. Returns `None` if a side does not say.
 async fn is_same_cluster(addresses: &[String], source: &str) -> Option<bool> {
     let status = async |addresses: &[String], patience| {
-        let ask = async { Some(admin(addresses).await.ok()?.status(StatusRequest {}).await.ok()?.into_inner()) };
-        tokio::time::timeout(patience, ask).await.ok()?
+        let ask = async { Ok(admin(addresses).await?.status(StatusRequest {}).await.map_err(told)?.into_inner()) };
+        tokio::time::timeout(patience, ask).await.ok()
     };
     let source = names::addresses(source).ok()?;
-    match tokio::join!(status(addresses, PATIENCE), status(&source, PATIENCE / 4)) {
-        (ours, Some(theirs)) => Some(ours?.cluster? == theirs.cluster?),
+    let (ours, theirs) = tokio::join!(status(addresses, PATIENCE), status(&source, PATIENCE / 4));
+    let ours = ours?.ok()?;
+    match theirs {
+        Some(Ok(theirs)) => Some(ours.cluster? == theirs.cluster?),
+        // All nodes of a cluster take the same key. A socket asks for none.
+        Some(Err(Failure::Refused(_))) if !addresses.iter().chain(&source).any(|at| is_socket(at)) => Some(false),
         // The mount goes on with other nodes if its first one is down.
-        (ours, None) => Some(ours?.nodes.iter().any(|node| !node.reachable && source.contains(&node.address))),
+        _ => ours.nodes.iter().any(|node| !node.reachable && source.contains(&node.address)).then_some(true),
     }
 }
 
@@ -289,8 +337,10 @@ fn name_in<'m>(mounts: &'m [MountPoint], path: &Path) -> Option<(&'m MountPoint,
     if direct.is_some() || mounts.is_empty() {
         return direct;
     }
-    let above = path.parent()?.canonicalize().ok()?;
-    directly_in(mounts, &above.join(path.file_name()?))
+    // Several names at the end may not exist yet.
+    let (above, real) = path.ancestors().skip(1).find_map(|above| Some((above, above.canonicalize().ok()?)))?;
+    let rest = path.strip_prefix(above).ok().filter(|_| path.file_name().is_some())?;
+    directly_in(mounts, &real.join(rest))
 }
 
 fn directly_in<'m>(mounts: &'m [MountPoint], path: &Path) -> Option<(&'m MountPoint, Option<PathBuf>)> {

@@ -64,7 +64,7 @@ async fn leader(addresses: &[String]) -> Result<AdminClient<Channel>, Failure> {
 }
 
 /// Makes the failure from a node's refusal, or from a missing answer.
-fn told(status: tonic::Status) -> Failure {
+pub(crate) fn told(status: tonic::Status) -> Failure {
     let why = status.message().to_owned();
     match status.code() {
         Code::FailedPrecondition | Code::NotFound | Code::InvalidArgument | Code::AlreadyExists => Failure::Failed(why),

@@ -51,7 +51,7 @@ use report::Printed;
 use rules::Rules;
 pub(crate) use share::share;
 use std::collections::HashSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
@@ -131,7 +131,8 @@ impl SyncCommand {
         if !about.is_dir() {
             return Err(Failure::Usage(format!("{local} is not a folder")));
         }
-        let mut connected = self.cluster.connect(&[&self.path])?;
+        let typed: &[&OsStr] = if self.is_share { &[] } else { &[&self.path] };
+        let mut connected = self.cluster.connect(typed)?;
         if self.is_share {
             connected.forget_mounts();
         }

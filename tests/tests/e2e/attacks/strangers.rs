@@ -71,6 +71,18 @@ fn each_role_gets_only_its_own_methods() {
 }
 
 #[test]
+fn a_command_for_a_cluster_with_another_secret_works_in_a_mounted_folder() {
+    let site = Site::start(1);
+    site.shell.sh("baton secret new other");
+    let (mount, secret) = (site.cluster.mount(), site.shell.here.join("other"));
+    let mut other = Cluster::plan(&[folder("node")]);
+    other.tell(1, &["--secret", secret.to_str().unwrap()]);
+    other.restart(1);
+    let there = format!("--cluster {} --secret {secret:?}", other.addresses());
+    site.shell.sh(&format!("cd {:?}; baton mkdir {there} made; baton stat {there} /made; test ! -e made", mount.dir()));
+}
+
+#[test]
 fn a_false_node_gets_no_place_no_mount_and_no_invitation() {
     let mut site = Site::start(1);
     site.shell.sh("baton secret new false; mkdir mnt");
