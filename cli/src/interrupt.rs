@@ -8,6 +8,10 @@ use crate::failure::{Failure, INTERRUPTED};
 use crate::signals;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
+use std::time::Duration;
+
+/// Signals within this time count as one. `timeout` sends its signal to the process, and then again to its group.
+const AS_ONE: Duration = Duration::from_millis(100);
 
 static CAME: AtomicBool = AtomicBool::new(false);
 /// Set by the handler itself, two threads before [`CAME`].
@@ -27,7 +31,13 @@ impl Cleanly {
             let (tell, told) = std::sync::mpsc::channel();
             signals::watch(tell, ())?;
             signals::flag(&SIGNALLED)?;
-            std::thread::spawn(move || told.into_iter().for_each(|()| take()));
+            std::thread::spawn(move || {
+                while told.recv().is_ok() {
+                    take();
+                    std::thread::sleep(AS_ONE);
+                    told.try_iter().for_each(drop);
+                }
+            });
         }
         Ok(Cleanly(by))
     }
