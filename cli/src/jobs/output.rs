@@ -50,7 +50,10 @@ impl<'t> Output<'t> {
             Some(Kind::Symlink) => {
                 Err(Trouble::Fails(format!("{path} is a symbolic link: name the file that it leads to")))
             }
-            _ => Ok(Output { tree: caller, folder, name: name.clone(), mode: *mode, old, path: path.to_string() }),
+            Some(Kind::File) | None => {
+                Ok(Output { tree: caller, folder, name: name.clone(), mode: *mode, old, path: path.to_string() })
+            }
+            Some(_) => Err(Trouble::Fails(format!("{path} is a device, a pipe or a socket: name a regular file"))),
         }
     }
 

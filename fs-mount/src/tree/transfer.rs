@@ -176,8 +176,9 @@ impl Tree {
         let file = self.create(dir, part, PART_MODE)?;
         let mut store = || {
             file.write_from(0, &mut source, &mut sent)?;
-            let old = old.filter(|old| old.kind == Kind::File);
-            if let Some(old) = old {
+            // Somebody may have closed the old file to others while the bytes came.
+            let old = old.filter(|old| old.kind == Kind::File).map(|old| self.attr_of(old.ino).unwrap_or(old.clone()));
+            if let Some(old) = &old {
                 self.copy_owner(old, file.attr.ino)?;
             }
             self.set_mode_and_time(file.attr.ino, old.map_or(mode, |old| old.mode & 0o777), None)?;

@@ -37,12 +37,7 @@ impl OnFiles for Cat {
         each(&self.path, |typed| {
             let path = at.path(typed)?;
             let look = || at.tree.look(&path).map_err(cannot("read", &path));
-            let (mut found, mut waits) = (look()?, self.wait);
-            // The writer may put a new file in the place of the one that it has open.
-            while waits {
-                waits = wait_for_writers(at, &path, found.ino)?;
-                found = look()?;
-            }
+            let found = if self.wait { wait_for_writers(at, &path, look()?, look)? } else { look()? };
             let writers = Writers::look(at, found.ino);
             let mut read = || {
                 at.tree.open(found.ino)?.read_into(0, &mut out, |_| {})?;

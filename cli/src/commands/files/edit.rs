@@ -88,7 +88,7 @@ fn read<'t>(at: &'t Connected, path: &TreePath) -> Result<(OpenFile<'t>, Vec<u8>
 /// Replaces the text with which the edit began. If the file has another text by now, stores the new one beside it.
 fn store(at: &Connected, path: &TreePath, old: Option<&OpenFile<'_>>, new: &[u8]) -> Result<(), Failure> {
     let put = match old {
-        Some(file) => file.replace(new.to_vec().into()).map_err(Why::from),
+        Some(file) => replace(at, path, file, new),
         None => make(at, path, new_mode(0o666), new),
     };
     if put.map_err(cannot("write", path))? {
@@ -103,6 +103,16 @@ fn store(at: &Connected, path: &TreePath, old: Option<&OpenFile<'_>>, new: &[u8]
         }
     }
     Err(Failure::Failed(format!("somebody else changed {path} while you edited it, and no name is free beside it")))
+}
+
+/// Gives a file a new text, unless it was changed or has lost this path. Returns whether the path leads to that text.
+fn replace(at: &Connected, path: &TreePath, file: &OpenFile<'_>, text: &[u8]) -> Result<bool, Why> {
+    // `sed -i.bak` leaves the old file under another name.
+    let is_there = || match at.tree.look(path) {
+        Err(why) if why.is(Errno::ENOENT) => Ok(false),
+        found => found.map(|found| found.ino == file.attr.ino),
+    };
+    Ok(is_there()? && file.replace(text.to_vec().into())? && is_there()?)
 }
 
 /// Creates a file with this text. Returns whether the name was free.

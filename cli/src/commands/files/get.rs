@@ -2,7 +2,7 @@ use super::many::{self, Give};
 use super::progress::{Progress, Stoppable};
 use super::put::{WORTH_RESUMING, is_content, is_same};
 use super::users::{Writers, wait_for_writers};
-use super::{Arrivals, OnFiles, Usual, each, each_telling, sides, typed};
+use super::{Arrivals, OnFiles, Usual, each, each_telling, must_lie_outside, sides, typed};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::interrupt;
@@ -85,6 +85,9 @@ impl OnFiles for Get {
                 if attr.kind == Kind::File {
                     writers.push((Writers::look(at, attr.ino), path.clone()));
                 }
+                if let Some(to) = at.mounted(to.as_os_str()).filter(|_| attr.kind == Kind::Directory) {
+                    must_lie_outside(&to, &path)?;
+                }
                 let into = is_folder || attr.kind == Kind::Directory;
                 if into {
                     fs::create_dir_all(to).map_err(writing(to))?;
@@ -138,8 +141,7 @@ impl Fetcher<'_> {
         if !self.wait || attr.kind != Kind::File {
             return Ok(attr);
         }
-        wait_for_writers(self.at, path, attr.ino)?;
-        look()
+        wait_for_writers(self.at, path, attr, look)
     }
 
     /// Returns the work for a file or link, or `None` if the same one is there already. Nothing is put in the place of a

@@ -22,13 +22,13 @@ mod stat;
 pub(crate) mod users;
 mod r#where;
 
-use crate::cluster::{Cluster, Connected};
+use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::interrupt;
 use crate::say::say;
-use baton_core::types::Name;
+use baton_core::types::{Kind, Name};
 use baton_fs_mount::fuse::status_field;
-use baton_fs_mount::tree::TreePath;
+use baton_fs_mount::tree::{TreePath, Why};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::collections::HashSet;
@@ -128,6 +128,22 @@ fn sides(paths: &[OsString]) -> (&[OsString], &OsStr) {
     match paths.split_last() {
         Some((to, from)) if !from.is_empty() => (from, to),
         _ => (paths, OsStr::new(".")),
+    }
+}
+
+/// Whether a target is a folder. Fails for a link that leads out of the tree, which may lead to one.
+fn is_folder(at: &Connected, target: &TreePath) -> Result<bool, Failure> {
+    match at.tree.look(target) {
+        Err(why @ Why::LeadsOut(_)) => Err(cannot("write", target)(why)),
+        found => Ok(found.is_ok_and(|found| found.kind == Kind::Directory)),
+    }
+}
+
+/// Fails if a transfer's target lies in the folder that it copies, because the transfer would never end.
+fn must_lie_outside(target: &TreePath, folder: &TreePath) -> Result<(), Failure> {
+    match target.plain().parts().starts_with(folder.plain().parts()) {
+        true => Err(Failure::Failed(format!("cannot copy {} into itself", folder.plain()))),
+        false => Ok(()),
     }
 }
 

@@ -1,4 +1,4 @@
-use super::{OnFiles, Usual, each, typed};
+use super::{OnFiles, Usual, each, is_folder, typed};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use baton_core::meta::ops::RenameHow;
@@ -40,7 +40,7 @@ impl OnFiles for Mv {
 
     fn run(&self, at: &Connected) -> Result<(), Failure> {
         let (tree, to) = (&at.tree, at.path(&self.to)?);
-        let into = tree.look(&to).is_ok_and(|found| found.kind == Kind::Directory);
+        let into = is_folder(at, &to)?;
         if !into && self.from.len() > 1 {
             return Err(Failure::Usage(format!("{to} is not a folder: several files can only be moved into one")));
         }

@@ -1,6 +1,6 @@
 use super::many::{self, Give};
 use super::progress::{Progress, Stoppable};
-use super::{Arrivals, OnFiles, Usual, new_mode, sides};
+use super::{Arrivals, OnFiles, Usual, is_folder, must_lie_outside, new_mode, sides};
 use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::interrupt;
@@ -14,7 +14,7 @@ use clap::Args;
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
-use std::io::{self, Read, Seek};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -73,7 +73,7 @@ impl OnFiles for Put {
         let (from, to) = sides(&self.paths);
         let from: Vec<&Path> = from.iter().map(Path::new).collect();
         let to = at.path(to)?;
-        let is_folder = at.tree.look(&to).is_ok_and(|found| found.kind == Kind::Directory);
+        let is_folder = is_folder(at, &to)?;
         let sender = Sender { at, progress: Progress::start(self.usual.json) };
         if from == [Path::new("-")] {
             if is_folder || to.is_dir() {
@@ -81,10 +81,16 @@ impl OnFiles for Put {
                     "{to} is a folder, or typed like one: name a file for the standard input"
                 )));
             }
+            must_be_replaceable(at, &to)?;
             return sender.stream(&to);
         }
         let into = is_folder || to.is_dir() || from.len() > 1 || from[0].is_dir();
-        if into && !is_folder {
+        for inside in from.iter().filter(|local| local.is_dir()).filter_map(|local| at.mounted(local.as_os_str())) {
+            must_lie_outside(&to, &inside)?;
+        }
+        if !into {
+            must_be_replaceable(at, &to)?;
+        } else if !is_folder {
             at.tree.make_dirs(&to, new_mode(0o777)).map_err(cannot("make the folder", &to))?;
         }
         let mut arrivals = Arrivals::default();
@@ -106,6 +112,15 @@ impl OnFiles for Put {
             }
             failure => failure,
         })
+    }
+}
+
+/// Fails if the typed name of a file belongs to a link, a pipe or the like, which the file would destroy.
+fn must_be_replaceable(at: &Connected, to: &TreePath) -> Result<(), Failure> {
+    match at.tree.look_at_link(to).map(|there| there.kind) {
+        Ok(Kind::File) | Err(_) => Ok(()),
+        Ok(Kind::Symlink) => Err(Failure::Failed(format!("{to} is a symbolic link: name the file that it leads to"))),
+        Ok(_) => Err(Failure::Failed(format!("{to} is a device, a pipe or a socket: name a regular file"))),
     }
 }
 
@@ -225,33 +240,33 @@ impl Sender<'_> {
     }
 
     fn file(&self, job: &Job, name: &Name) -> Result<(), Failure> {
-        let mut file = File::open(&job.local).map_err(reading(&job.local))?;
-        if job.there.is_none() && job.about.len() <= INLINE_WRITE_MAX as u64 && self.short(job, name, &mut file)? {
-            return is_unchanged(&file, job);
+        let mut file = Unchanged::open(&job.local).map_err(reading(&job.local))?;
+        if job.there.is_none() && file.about.len() <= INLINE_WRITE_MAX as u64 && self.short(job, name, &mut file)? {
+            return Ok(());
         }
-        let (tree, modified) = (&self.at.tree, modified(&job.about));
-        let resumes = job.about.len() >= WORTH_RESUMING;
+        let (tree, how) = (&self.at.tree, (mode(&file.about), modified(&file.about)));
+        let resumes = file.about.len() >= WORTH_RESUMING;
         let part =
-            if resumes { part_name(Some(name), source(&job.local, &job.about)) } else { unique_part_name(Some(name)) };
+            if resumes { part_name(Some(name), source(&job.local, &file.about)) } else { unique_part_name(Some(name)) };
         let moved = |sent| match sent {
             Sent::Now(bytes) => self.progress.moved(bytes),
             Sent::Before(bytes) => self.progress.found(bytes),
         };
-        let sent = tree.store((job.dir, name), &part, Stoppable(&file), (mode(&job.about), modified), moved);
-        if sent.is_err() && !resumes {
+        let sent = tree.store((job.dir, name), &part, Stoppable(&mut file), how, moved);
+        // The part of a file that has changed is never continued.
+        if sent.is_err() && !(resumes && file.check().is_ok()) {
             let _gone = tree.remove(job.dir, &part, Kind::File);
         }
-        sent.map_err(cannot("write", &job.path))?;
-        is_unchanged(&file, job)
+        sent.map_err(cannot("write", &job.path))
     }
 
     /// Sends a short file by one command. Returns false if the name is taken, or if the file is too long by now.
-    fn short(&self, job: &Job, name: &Name, file: &mut File) -> Result<bool, Failure> {
-        let mut data = Vec::with_capacity(job.about.len() as usize + 1);
+    fn short(&self, job: &Job, name: &Name, file: &mut Unchanged) -> Result<bool, Failure> {
+        let mut data = Vec::with_capacity(file.about.len() as usize + 1);
         file.take(INLINE_WRITE_MAX as u64 + 1).read_to_end(&mut data).map_err(reading(&job.local))?;
         let len = data.len();
         if len <= INLINE_WRITE_MAX {
-            let about = (mode(&job.about), modified(&job.about));
+            let about = (mode(&file.about), modified(&file.about));
             match self.at.tree.create_whole(job.dir, name, about, data.into()) {
                 Err(Errno::EEXIST) => {}
                 made => {
@@ -304,15 +319,42 @@ impl Sender<'_> {
     }
 }
 
-/// Fails if a file changed while it was sent. The tree has the file with the time from before, so the next attempt
-/// sends it again.
-fn is_unchanged(file: &File, job: &Job) -> Result<(), Failure> {
-    let after = file.metadata().map_err(reading(&job.local))?;
-    if (after.len(), modified(&after)) == (job.about.len(), modified(&job.about)) {
-        return Ok(());
+/// A local file. Reading fails at its end if it has changed meanwhile, so that a torn file replaces no whole one.
+struct Unchanged {
+    file: File,
+    about: Metadata,
+}
+
+impl Unchanged {
+    fn open(path: &Path) -> io::Result<Unchanged> {
+        let file = File::open(path)?;
+        Ok(Unchanged { about: file.metadata()?, file })
     }
-    let local = job.local.display();
-    Err(Failure::Failed(format!("{local} changed while it was sent: send it again to have all of it")))
+
+    fn check(&self) -> io::Result<()> {
+        let now = self.file.metadata()?;
+        if (now.len(), modified(&now)) == (self.about.len(), modified(&self.about)) {
+            return Ok(());
+        }
+        Err(io::Error::other(
+            "the local file changed while it was sent. `baton put - PATH < FILE` sends it as it comes",
+        ))
+    }
+}
+
+impl Read for Unchanged {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        match self.file.read(into)? {
+            0 => self.check().map(|()| 0),
+            len => Ok(len),
+        }
+    }
+}
+
+impl Seek for Unchanged {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        self.file.seek(to)
+    }
 }
 
 /// Identifies a file and its state: the result is the same for the same file in the same state on the same machine.

@@ -8,7 +8,7 @@ use crate::commands::{admin, leader, runtime, told};
 use crate::failure::Failure;
 use crate::say::complain;
 use crate::{credentials, interrupt};
-use baton_core::types::{Ino, SessionId};
+use baton_core::types::{Attr, Ino, SessionId};
 use baton_fs_mount::tree::TreePath;
 use baton_proto::v1::{LockRow, LocksRequest, StatusRequest, UserRow, UsersRequest};
 use std::thread::JoinHandle;
@@ -120,9 +120,22 @@ impl Writers {
     }
 }
 
+/// Waits until the file at a path is free, and returns it. A writer may put a new file in the place of the one that was `found`.
+pub(super) fn wait_for_writers(
+    at: &Connected,
+    path: &TreePath,
+    mut found: Attr,
+    look: impl Fn() -> Result<Attr, Failure>,
+) -> Result<Attr, Failure> {
+    while wait_until_free(at, path, found.ino)? {
+        found = look()?;
+    }
+    look()
+}
+
 /// Waits until nobody has the file open for writing, or locked. A mount that does not answer may be writing too.
 /// Returns whether there was a wait.
-pub(super) fn wait_for_writers(at: &Connected, path: &TreePath, ino: Ino) -> Result<bool, Failure> {
+fn wait_until_free(at: &Connected, path: &TreePath, ino: Ino) -> Result<bool, Failure> {
     const SILENT: &str = "a mount does not say whether it is open there";
     let (mut last, mut silent_since) = (None, None);
     loop {

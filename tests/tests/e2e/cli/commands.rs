@@ -121,6 +121,16 @@ fn b5_an_editor_overwrites_nobodys_change() {
 }
 
 #[test]
+fn an_editor_does_not_write_into_the_backup_that_somebody_made_meanwhile() {
+    let (place, mounted) = place("backup");
+    std::fs::write(mounted.join("f"), "old\n").unwrap();
+    let editor = format!("sed -i.bak s/old/theirs/ {:?}; echo mine > \"$1\"", mounted.join("f"));
+    std::fs::write(place.here.join("editor"), editor).unwrap();
+    place.fails("EDITOR=\"sh $PWD/editor\" baton edit $T/f", 1, "yours is /backup/f.mine");
+    assert_eq!(sh(&mounted, "cat f f.bak f.mine"), "theirs\nold\nmine\n");
+}
+
+#[test]
 fn b9_the_commands_of_the_second_system_work_in_the_shell() {
     let (place, mounted) = place("b9");
     std::fs::write(place.here.join("local"), "content\n").unwrap();
@@ -492,4 +502,70 @@ fn a_path_in_a_mount_keeps_its_meaning_if_the_command_names_another_node() {
     assert_eq!(cat(cluster.address(2)), "below\n");
     place.sh(&format!("baton append --cluster {} notes foreign", foreign.address(1)));
     assert_eq!(cat(foreign.address(1)), "foreign\n");
+}
+
+#[test]
+fn get_waits_also_for_the_file_that_a_writer_has_put_in_the_place_of_its_own() {
+    let (place, mounted) = place("replaced-twice");
+    let file = mounted.join("file");
+    let got = place.sh(&format!(
+        "exec 3> {file:?} 4> {file:?}~; echo half >&4; sleep 60 3>&- & second=$!; exec 4>&-
+         (exec 3>&-; baton get --wait $T/file got > said 2>&1) & get=$!
+         until grep -qs waiting said; do sleep 0.1; done; mv {file:?}~ {file:?}; exec 3>&-
+         until test -e got || test $(grep -c waiting said) -gt 1; do sleep 0.1; done
+         echo rest >> {file:?}; kill $second; wait $get; cat got"
+    ));
+    assert_eq!(got, "half\nrest\n");
+}
+
+#[test]
+fn a_path_in_a_mount_is_refused_if_nobody_says_which_cluster_the_mount_shows() {
+    let mut cluster = Cluster::start();
+    let place = Place::new(&cluster, "unsure");
+    let mount = Mount::start(&cluster.address(3).replace("127.0.0.1", "localhost"));
+    sh(mount.dir(), "mkdir sub; touch notes sub/notes; sync notes");
+    cluster.process(3).kill();
+    place.fails(&format!("cd {:?}; baton rm notes", mount.path("sub")), 1, "cannot tell whether");
+    place.sh(&format!("cd {:?}; baton stat /notes", mount.path("sub")));
+}
+
+#[test]
+fn a_relative_path_is_refused_if_the_current_folder_has_lost_its_path() {
+    let (place, mounted) = place("gone");
+    sh(&mounted, "mkdir removed moved");
+    for (folder, change) in
+        [("removed", "rmdir ../removed"), ("moved", "baton mv $T/moved $T/old; baton mkdir $T/moved")]
+    {
+        place.fails(&format!("cd {:?}; {change}; baton mkdir astray", mounted.join(folder)), 1, "was removed or moved");
+    }
+}
+
+#[test]
+fn new_folders_below_a_local_link_are_made_where_it_leads() {
+    let (place, mounted) = place("below");
+    place.sh(&format!("ln -s {mounted:?} link; baton mkdir -p $PWD/link/new/deep"));
+    assert!(mounted.join("new/deep").is_dir());
+}
+
+#[test]
+fn a_folder_is_not_copied_into_itself() {
+    let (place, mounted) = place("itself");
+    sh(&mounted, "mkdir work; touch work/file");
+    for command in ["put", "get"] {
+        let line = format!("cd {:?}; baton {command} .", mounted.join("work"));
+        place.fails(&format!("{line} backup"), 1, "cannot copy /itself/work into itself");
+        place.sh(&format!("{line} ../{command}; test -e ../{command}/file"));
+    }
+}
+
+/// `timeout` sends its signal to the command, and then to the command's group.
+#[test]
+fn two_signals_at_once_end_a_command_in_good_order() {
+    let (place, mounted) = place("twice");
+    place.sh("mkfifo pipe");
+    let mut put = place.begin("baton put - $T/f < pipe");
+    let (id, reads) = (put.id(), format!("grep -q pipe /proc/{}/wchan", put.id()));
+    place.sh(&format!("exec > pipe; until {reads}; do sleep 0.05; done; kill -INT {id}; kill {id}; sleep 0.5"));
+    assert_eq!(put.wait_for_end(Duration::from_secs(30)).code(), Some(130), "{}", put.said());
+    assert_eq!(mounted.read_dir().unwrap().count(), 0, "its part is removed");
 }
