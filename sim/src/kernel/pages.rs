@@ -31,6 +31,8 @@ pub(crate) struct Pages {
     queue: VecDeque<Forget>,
     /// Whether the first notice waits for a locked page.
     waits: bool,
+    /// Whether no page was dirty when that notice last looked.
+    waits_for_read: bool,
 }
 
 /// The outcome of the next notice.
@@ -91,8 +93,8 @@ impl Pages {
     }
 
     /// Whether a notice waits for a page that is being read.
-    pub(crate) fn waits(&self) -> bool {
-        self.waits && self.changed.is_empty()
+    pub(crate) fn waits_for_read(&self) -> bool {
+        self.waits_for_read
     }
 
     /// Takes a notice, which is handled later.
@@ -116,6 +118,7 @@ impl Pages {
         };
         if let Some(now) = now.map(|now| now.concat()) {
             self.waits = self.is_any_locked(ino, &now);
+            self.waits_for_read = self.waits && self.changed.is_empty();
             if self.waits {
                 return Notice::Waits(ino);
             }
@@ -237,5 +240,26 @@ impl PageRead {
         }
         let end = page.len().min(start + self.len as usize);
         Bytes::from(page).slice(start.min(end)..end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_notice_that_has_waited_for_a_dirty_page_does_not_count_as_waiting_for_a_read() {
+        let (mut pages, ino) = (Pages::default(), Ino(5));
+        let read = PageRead { ino, offset: 0, len: PAGE, mapped: true, fills: true };
+        let waits =
+            |pages: &mut Pages| matches!(pages.handle_notice(|_, part| Some(vec![part]), false), Notice::Waits(_));
+        pages.fill(read);
+        pages.queue(Forget::Pages { ino, parts: vec![(0, PAGE)], notice: 1 });
+        assert!(waits(&mut pages) && pages.waits_for_read());
+        pages.filled(read, Ok(Done::Data(vec![whole(1, PAGE)]))).unwrap();
+        pages.store(read, 2);
+        assert!(waits(&mut pages));
+        pages.written_back(ino, 0, true);
+        assert!(!pages.waits_for_read());
     }
 }

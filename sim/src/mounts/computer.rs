@@ -88,7 +88,7 @@ impl Computer {
     pub(super) fn end(&mut self) -> bool {
         self.calls.clear();
         self.orders.clear();
-        self.kernel.pages.waits()
+        self.kernel.pages.waits_for_read()
     }
 
     /// Whether a program waits for the mount.
