@@ -6,22 +6,25 @@
 //! Direct I/O is only an attempt. After any failure the caller goes through the page cache, which works on every file
 //! system and reports the errors.
 
-use super::buffers::Buffers;
-use super::location::Location;
-use super::record::{self, room};
+use super::buffers::{Buffer, Buffers};
+use super::location::{ALIGN, Location};
+use super::read::{blocks_in_record, checked_part};
+use super::record::{self, BLOCK, room};
+use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
 use baton_proto::Summed;
 use bytes::Bytes;
 use rustix::fs::{Mode, OFlags};
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// The shortest slice for direct I/O.
+/// The shortest slice, or range of one, for direct I/O.
 pub(super) const DIRECT_MIN: u32 = 256 * 1024;
-/// The most records that direct reads keep in memory at once. A mount reads eight of them ahead.
+/// The most ranges that direct reads keep in memory at once. A mount reads eight of them ahead.
 pub(super) const READS_MAX: usize = 12;
 /// The most slices in each half of [`Recent`]. They stand for 8 GiB at least.
 const RECENT_MAX: usize = 32 * 1024;
@@ -56,49 +59,73 @@ pub(super) fn write<'d>(
     file.write_all_at(&memory[..end], offset)
 }
 
-/// Whether a read of this length takes all of a long record.
-pub(super) fn can_read(location: Location, len: u32) -> bool {
-    len >= DIRECT_MIN && len == location.len
-}
-
-/// Reads a whole record from the disk, and returns its data if all of it is sound. The data keeps its buffer.
-pub(super) fn read(path: &Path, id: SliceId, location: Location, buffers: &Buffers) -> Option<Summed> {
+/// Reads a range of a slice from the disk, and returns it if its blocks are sound. The data keeps its buffer.
+pub(super) fn read(
+    path: &Path,
+    id: SliceId,
+    location: Location,
+    at: u32,
+    len: u32,
+    buffers: &Buffers,
+) -> Option<Summed> {
+    const PAGE: usize = ALIGN as usize;
     let (mut buffer, file) = (buffers.take()?, open(path, OFlags::RDONLY).ok()?);
-    let start = record::data_start(location.len) as usize;
-    let data = start..start + location.len as usize;
-    let read = file.read_at(&mut buffer.as_mut()[..room(location.len) as usize], location.offset()).ok()?;
-    let header = record::header_of(id, location, buffer.as_ref()).filter(|_| read >= data.end)?;
-    Summed::with(Bytes::from_owner(buffer).slice(data), header.sums).filter(Summed::is_whole)
+    // Fills the start of the buffer with these bytes of the record, and with the rest of their last page.
+    let fill = |buffer: &mut Buffer, bytes: Range<usize>| {
+        let pages = &mut buffer.as_mut()[..bytes.len().next_multiple_of(PAGE)];
+        file.read_at(pages, location.offset() + bytes.start as u64).ok().filter(|read| *read >= bytes.len())
+    };
+    let blocks = blocks_in_record(location, at, len);
+    let skipped = blocks.start / PAGE * PAGE;
+    // The first block shares its page with the header, so one read brings both.
+    fill(&mut buffer, if skipped == 0 { 0..blocks.end } else { 0..PAGE })?;
+    let header = record::header_of(id, location, buffer.as_ref())?;
+    if skipped > 0 {
+        fill(&mut buffer, skipped..blocks.end)?;
+    }
+    checked_part(&header, Bytes::from_owner(buffer).slice(blocks.start - skipped..blocks.end - skipped), at, len).ok()
 }
 
 fn open(path: &Path, access: OFlags) -> io::Result<File> {
     Ok(rustix::fs::open(path, access | OFlags::DIRECT | OFlags::CLOEXEC, Mode::empty())?.into())
 }
 
-/// The long slices that were read or cached lately. Only these are read through the page cache, so a file that is read
+/// The long ranges that were read or cached lately. Only these are read through the page cache, so a file that is read
 /// once pushes nothing out.
 #[derive(Default)]
 pub(super) struct Recent {
-    newer: HashSet<SliceId>,
-    older: HashSet<SliceId>,
+    newer: HashMap<SliceId, Blocks>,
+    older: HashMap<SliceId, Blocks>,
+}
+
+/// One bit for each block of a slice.
+type Blocks = u64;
+const _: () = assert!(SLICE_MAX <= Blocks::BITS as usize * BLOCK);
+
+/// Returns the blocks that begin in a range. So adjacent ranges have none in common.
+fn beginning_in(at: u32, len: u32) -> Blocks {
+    let [first, end] = [at, at + len].map(|at| (at as usize).div_ceil(BLOCK));
+    (first..end).map(|block| 1 << block).sum()
 }
 
 impl Recent {
-    /// Notes a use of a slice. Returns whether it is the first one for a while.
-    pub(super) fn note(&mut self, id: SliceId) -> bool {
+    /// Notes a use of a range. Returns whether it is the first one for a while.
+    pub(super) fn note(&mut self, id: SliceId, at: u32, len: u32) -> bool {
+        let is_first = !self.overlaps(id, at, len);
         if self.newer.len() == RECENT_MAX {
             self.older = std::mem::take(&mut self.newer);
         }
-        self.newer.insert(id) && !self.older.contains(&id)
+        *self.newer.entry(id).or_default() |= beginning_in(at, len);
+        is_first
     }
 
-    /// Notes a use of a slice only if it is recent. Returns whether it is.
-    pub(super) fn renew(&mut self, id: SliceId) -> bool {
-        let is_recent = self.newer.contains(&id) || self.older.contains(&id);
-        if is_recent {
-            self.note(id);
-        }
-        is_recent
+    /// Notes a use of a range only if it is recent. Returns whether it is.
+    pub(super) fn renew(&mut self, id: SliceId, at: u32, len: u32) -> bool {
+        self.overlaps(id, at, len) && !self.note(id, at, len)
+    }
+
+    fn overlaps(&self, id: SliceId, at: u32, len: u32) -> bool {
+        [&self.newer, &self.older].iter().filter_map(|half| half.get(&id)).any(|used| used & beginning_in(at, len) != 0)
     }
 }
 
@@ -111,8 +138,8 @@ mod tests {
     fn a_slice_stays_recent_only_while_it_is_used() {
         let (mut recent, id) = (Recent::default(), |number| SliceId { session: SessionId(1), number });
         for number in 0..3 * RECENT_MAX as u64 {
-            assert!(recent.note(id(number)) && !recent.note(id(0)));
+            assert!(recent.note(id(number), 0, DIRECT_MIN) && !recent.note(id(0), 0, DIRECT_MIN));
         }
-        assert!(recent.note(id(1)));
+        assert!(recent.note(id(1), 0, DIRECT_MIN));
     }
 }

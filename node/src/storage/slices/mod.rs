@@ -134,7 +134,7 @@ impl SliceStore {
         }
         let is_long = bytes.len() >= DIRECT_MIN as usize;
         if is_long && cache == Cache::Keep {
-            unpoisoned(self.recent.lock()).note(id);
+            unpoisoned(self.recent.lock()).note(id, 0, bytes.len() as u32);
         }
         self.tail.append(Unwritten { id, data: data.clone(), is_direct: is_long && cache == Cache::Bypass })
     }
@@ -142,11 +142,11 @@ impl SliceStore {
     /// Returns `len` bytes of a slice, from `at` on.
     pub fn get(&self, id: SliceId, at: u32, len: u32) -> Result<Summed, SliceError> {
         let location = self.locate_range(id, at, len)?;
-        if direct::can_read(location, len)
-            && unpoisoned(self.recent.lock()).note(id)
-            && let Some(whole) = direct::read(&self.files.path(location.segment), id, location, &self.buffers)
+        if len >= DIRECT_MIN
+            && unpoisoned(self.recent.lock()).note(id, at, len)
+            && let Some(bytes) = direct::read(&self.files.path(location.segment), id, location, at, len, &self.buffers)
         {
-            return Ok(whole);
+            return Ok(bytes);
         }
         let read =
             self.files.get(location.segment).and_then(|file| read_record(read_up_to, &file, id, location, at, len));
@@ -176,7 +176,7 @@ impl SliceStore {
     pub fn get_cached(&self, id: SliceId, at: u32, len: u32) -> Option<Summed> {
         let location = self.locate_range(id, at, len).ok()?;
         // Even a failed attempt fills the page cache, which a first read must not do.
-        if direct::can_read(location, len) && !unpoisoned(self.recent.lock()).renew(id) {
+        if len >= DIRECT_MIN && !unpoisoned(self.recent.lock()).renew(id, at, len) {
             return None;
         }
         let file = self.files.if_open(location.segment)?;

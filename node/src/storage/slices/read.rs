@@ -25,19 +25,32 @@ pub(super) fn read_record(
     if len == 0 {
         return Ok(Ok(Summed::new(Bytes::new())));
     }
-    let first = at as usize / BLOCK;
-    let from = first * BLOCK;
-    let to = ((at + len) as usize).next_multiple_of(BLOCK).min(location.len as usize);
-    let start = location.offset() + record::data_start(location.len);
-    let blocks = Bytes::from(read(file, to - from, start + from as u64)?);
-    let wanted = at as usize - from..(at + len) as usize - from;
+    let place = blocks_in_record(location, at, len);
+    let blocks = read(file, place.len(), location.offset() + place.start as u64)?;
+    Ok(checked_part(&header, blocks.into(), at, len))
+}
+
+/// Returns the bytes of a record that hold the blocks of this range.
+pub(super) fn blocks_in_record(location: Location, at: u32, len: u32) -> Range<usize> {
+    let (start, blocks) = (record::data_start(location.len) as usize, blocks_in_slice(location.len, at, len));
+    start + blocks.start..start + blocks.end
+}
+
+fn blocks_in_slice(slice_len: u32, at: u32, len: u32) -> Range<usize> {
+    at as usize / BLOCK * BLOCK..((at + len) as usize).next_multiple_of(BLOCK).min(slice_len as usize)
+}
+
+/// Checks the bytes that were read from [`blocks_in_record`], and returns the range itself.
+pub(super) fn checked_part(header: &Header, blocks: Bytes, at: u32, len: u32) -> Result<Summed, Part> {
+    let place = blocks_in_slice(header.len, at, len);
+    let (first, wanted) = (place.start / BLOCK, at as usize - place.start..(at + len) as usize - place.start);
     // The sums are computed before the blocks are compared. If a bit changes in memory after that, the sums show it to
     // the reader.
-    let part = (blocks.len() >= wanted.end).then(|| summed_part(&header, first, &blocks, wanted));
-    Ok(match (damaged_block(&header, first, &blocks, to - from), part) {
+    let part = (blocks.len() >= wanted.end).then(|| summed_part(header, first, &blocks, wanted));
+    match (damaged_block(header, first, &blocks, place.len()), part) {
         (None, Some(part)) => Ok(part),
         (damaged, _) => Err(Part::Block(damaged.unwrap_or(first as u32))),
-    })
+    }
 }
 
 /// Returns a part of these blocks, which begin with number `first`. If the part is all of the blocks, it has the sums

@@ -73,7 +73,8 @@ impl SliceStore {
     /// counts as damage, unless this process lacks descriptors or memory.
     pub fn read_back(&self, id: SliceId, len: u32) -> Result<Summed, SliceError> {
         let location = self.locate_range(id, 0, len)?;
-        if let Some(whole) = direct::read(&self.files.path(location.segment), id, location, &self.buffers) {
+        let path = self.files.path(location.segment);
+        if let Some(whole) = direct::read(&path, id, location, 0, location.len, &self.buffers) {
             return Ok(whole);
         }
         let read = self.files.get(location.segment).and_then(|file| {

@@ -433,12 +433,14 @@ fn on_a_disk() -> TempDir {
 
 const LONG: usize = DIRECT_MIN as usize;
 
+/// Returns the number of bytes that this thread has read from disks.
+fn read_from_disk() -> usize {
+    let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
+    counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
+}
+
 #[test]
 fn a_long_slice_is_cached_if_its_writer_wants_that_or_from_its_second_read_on() {
-    let read_from_disk = || -> usize {
-        let counts = fs::read_to_string("/proc/thread-self/io").unwrap();
-        counts.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
-    };
     let reads_use_disk = |cache| {
         let dir = on_a_disk();
         let (store, _) = open(dir.path());
@@ -452,6 +454,49 @@ fn a_long_slice_is_cached_if_its_writer_wants_that_or_from_its_second_read_on() 
     // The kernel may drop any page at any time.
     assert!((0..3).any(|_| reads_use_disk(Cache::Bypass) == [true, true, false]));
     assert!((0..3).any(|_| reads_use_disk(Cache::Keep) == [false; 3]));
+}
+
+/// A reader's windows cut a slice into such parts, unless the file was written in whole, aligned MiB.
+#[test]
+fn a_slice_that_is_read_in_parts_is_cached_from_the_second_pass_on() {
+    const PART: usize = LONG + 5_000;
+    let passes_use_disk = || {
+        let (dir, all) = (on_a_disk(), data(1, 4 * PART));
+        let (store, _) = open(dir.path());
+        store.put(id(1), &summed(1, all.len()), Cache::Bypass).unwrap();
+        [(); 3].map(|()| {
+            let before = read_from_disk();
+            for at in (0..all.len()).step_by(PART) {
+                let part = store.get(id(1), at as u32, PART as u32).unwrap();
+                assert!(part.is_whole() && part.data() == &all[at..at + PART]);
+            }
+            read_from_disk() - before >= all.len() / 2
+        })
+    };
+    // The kernel may drop any page at any time.
+    assert!((0..3).any(|_| passes_use_disk() == [true, true, false]));
+}
+
+#[test]
+fn a_direct_read_returns_any_range_unless_its_header_or_its_blocks_are_damaged() {
+    const LEN: usize = SLICE_MAX - 7;
+    let (dir, all) = (on_a_disk(), data(1, LEN));
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, LEN), Cache::Keep).unwrap();
+    let (path, location) = (segment(dir.path(), 1), store.location(id(1)).unwrap());
+    let read = |from: usize, to: usize| {
+        let part = direct::read(&path, id(1), location, from as u32, (to - from) as u32, &store.buffers);
+        part.inspect(|part| assert!(part.is_whole() && part.data() == &all[from..to], "{from}..{to}")).is_some()
+    };
+    let edges = [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 9 * BLOCK, LEN - 1, LEN];
+    for (number, from) in edges.into_iter().enumerate() {
+        assert!(edges[number + 1..].iter().all(|to| read(from, *to)), "from {from}");
+    }
+    flip(&path, record::data_start(LEN as u32) + 5 * BLOCK as u64);
+    assert!(read(0, 5 * BLOCK) && read(6 * BLOCK, LEN));
+    assert!(!read(0, 5 * BLOCK + 1) && !read(6 * BLOCK - 1, LEN));
+    flip(&path, 20);
+    assert!(!read(6 * BLOCK, LEN));
 }
 
 #[test]
