@@ -6,6 +6,7 @@
 //! skips it when it reads. Slices are large and have their own checksums, which were made earlier
 //! ([`Summed`](crate::Summed)).
 
+use crate::checksum::crc32c;
 use crate::v1;
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
@@ -61,7 +62,7 @@ impl<T: Message + 'static> Encoder for OneWay<T> {
         into.reserve(bytes.len() + FIELD.len() + SUM);
         into.put_slice(&bytes);
         into.put_slice(&FIELD);
-        into.put_u32_le(crc32c::crc32c(&bytes));
+        into.put_u32_le(crc32c(&bytes));
         Ok(())
     }
 }
@@ -86,7 +87,7 @@ fn has_own_sums<T: 'static>() -> bool {
 /// Whether the checksum matches. A message without one passes.
 fn is_whole(bytes: &Bytes) -> bool {
     let Some((rest, sum)) = bytes.split_last_chunk::<SUM>() else { return true };
-    rest.strip_suffix(&FIELD).is_none_or(|message| crc32c::crc32c(message) == u32::from_le_bytes(*sum))
+    rest.strip_suffix(&FIELD).is_none_or(|message| crc32c(message) == u32::from_le_bytes(*sum))
 }
 
 #[cfg(test)]
@@ -96,7 +97,7 @@ mod tests {
     /// Encodes a message as the codec does.
     fn sent(message: &impl Message) -> Vec<u8> {
         let bytes = message.encode_to_vec();
-        [&bytes[..], &FIELD, &crc32c::crc32c(&bytes).to_le_bytes()].concat()
+        [&bytes[..], &FIELD, &crc32c(&bytes).to_le_bytes()].concat()
     }
 
     #[test]

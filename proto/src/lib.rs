@@ -29,6 +29,7 @@ mod answer;
 mod attachment;
 mod bad;
 mod changes;
+pub mod checksum;
 mod codec;
 pub mod connection;
 mod copies;

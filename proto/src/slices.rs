@@ -2,6 +2,7 @@
 //! the transport failed.
 
 use crate::bad::{BadMessage, Why};
+use crate::checksum::{crc32c, crc32c_append};
 use crate::field::{Field, at_least, at_most, enums, messages, need};
 use crate::summed::Summed;
 use crate::types::{few_nodes, is_a_sessions};
@@ -81,7 +82,7 @@ messages! {
 /// The checksum of a slice's name and its sums, so that correct bytes under a wrong name are found.
 fn seal(id: &SliceId, sums: &[u32]) -> u32 {
     let name = [id.session.0, id.number].map(u64::to_le_bytes).concat();
-    sums.iter().fold(crc32c::crc32c(&name), |seal, sum| crc32c::crc32c_append(seal, &sum.to_le_bytes()))
+    sums.iter().fold(crc32c(&name), |seal, sum| crc32c_append(seal, &sum.to_le_bytes()))
 }
 
 impl From<PutSlice> for v1::PutSlice {

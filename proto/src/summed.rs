@@ -6,6 +6,7 @@
 //! anywhere in between is found, and the other replicas can be used.
 
 use crate::bad::{BadMessage, Why};
+use crate::checksum::crc32c;
 use crate::field::at_most;
 use baton_core::limits::SLICE_MAX;
 use bytes::Bytes;
@@ -34,7 +35,7 @@ impl Summed {
 
     /// Whether the bytes still match their checksums.
     pub fn is_whole(&self) -> bool {
-        self.data.chunks(BLOCK).zip(&self.sums).all(|(block, sum)| crc32c::crc32c(block) == *sum)
+        self.data.chunks(BLOCK).zip(&self.sums).all(|(block, sum)| crc32c(block) == *sum)
     }
 
     pub fn data(&self) -> &Bytes {
@@ -62,7 +63,7 @@ impl Summed {
 
 /// Returns the checksum of each block.
 pub fn sums(data: &[u8]) -> Vec<u32> {
-    data.chunks(BLOCK).map(crc32c::crc32c).collect()
+    data.chunks(BLOCK).map(crc32c).collect()
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use baton_core::limits::DISK_RESERVE;
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::SliceId;
 use baton_proto::Summed;
+use baton_proto::checksum::crc32c;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -104,7 +105,7 @@ impl OwnSlices {
     pub(crate) async fn checksum(&self, id: SliceId, len: u32) -> Result<u32, SliceFault> {
         let sum = move |store: &SliceStore, _: &Room| {
             let whole = store.read_back(id, len).map_err(|error| fault_of(&error))?;
-            Ok(crc32c::crc32c(whole.data()))
+            Ok(crc32c(whole.data()))
         };
         self.act(&self.reads, sum).await
     }

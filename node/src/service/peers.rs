@@ -4,6 +4,7 @@ use crate::events::{Events, Inlet};
 use crate::peers::Identity;
 use baton_core::node::Input;
 use baton_core::types::NodeId;
+use baton_proto::checksum::crc32c;
 use baton_proto::v1::{self, peers_server::Peers};
 use baton_proto::{PeerFrame, PeerRefusal, Refusal, SnapshotRequest};
 use std::sync::Arc;
@@ -87,7 +88,7 @@ impl Peers for PeersService {
         let export = self.state.get().export().map(|part| {
             let part = part.map_err(|e| Status::internal(e.to_string()))?;
             let data = postcard::to_allocvec(&part).map_err(|e| Status::internal(e.to_string()))?;
-            Ok(v1::SnapshotChunk { crc: crc32c::crc32c(&data), data: data.into() })
+            Ok(v1::SnapshotChunk { crc: crc32c(&data), data: data.into() })
         });
         send_all(export, chunks, TAKER_PATIENCE);
         Ok(Response::new(ReceiverStream::new(stream)))

@@ -13,6 +13,7 @@ use super::hidden::Hidden;
 use super::plan::{Below, Pair, Side};
 use crate::failure::Failure;
 use crate::poison::unpoisoned;
+use baton_proto::checksum::crc32c;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File, TryLockError};
@@ -217,7 +218,7 @@ fn anew(path: &Path, whose: &Whose, past: &Past) -> io::Result<BufWriter<File>> 
 fn record<T: Serialize>(file: &mut impl Write, record: &T) -> io::Result<()> {
     let bytes = postcard::to_stdvec(record).map_err(io::Error::other)?;
     file.write_all(&(bytes.len() as u32).to_le_bytes())?;
-    file.write_all(&crc32c::crc32c(&bytes).to_le_bytes())?;
+    file.write_all(&crc32c(&bytes).to_le_bytes())?;
     file.write_all(&bytes)
 }
 
@@ -237,7 +238,7 @@ fn next<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
     let (sum, rest) = rest.split_first_chunk()?;
     let (record, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
     *bytes = rest;
-    (crc32c::crc32c(record) == u32::from_le_bytes(*sum)).then_some(record)
+    (crc32c(record) == u32::from_le_bytes(*sum)).then_some(record)
 }
 
 #[cfg(test)]

@@ -38,6 +38,7 @@ use crate::{commands, credentials, interrupt};
 use baton_core::types::{Ino, Kind, SessionId};
 use baton_fs_mount::end_session;
 use baton_fs_mount::tree::TreePath;
+use baton_proto::checksum::crc32c;
 use baton_proto::v1::StatusRequest;
 use clap::Args;
 use engine::{Engine, Options};
@@ -184,7 +185,7 @@ impl SyncCommand {
         let no_home =
             || Failure::Usage("there is no home folder: say with --state where to remember what was in step".into());
         let of = [whose.here.0.as_os_str().as_bytes(), b"\0", &whose.there.0, &whose.cluster.to_le_bytes()].concat();
-        Ok(names::data_folder().ok_or_else(no_home)?.join("sync").join(format!("{:08x}", crc32c::crc32c(&of))))
+        Ok(names::data_folder().ok_or_else(no_home)?.join("sync").join(format!("{:08x}", crc32c(&of))))
     }
 
     fn keep_in_step(&self, engine: &mut Engine<Hands>, mut news: News<'_>) -> Result<(), Failure> {

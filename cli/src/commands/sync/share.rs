@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::failure::Failure;
 use crate::say::complain;
 use baton_node::Share;
+use baton_proto::checksum::crc32c;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -25,7 +26,7 @@ pub(crate) fn share(shares: &[Share], node: SocketAddr, data: &Path) -> Result<(
             once: false,
             dry_run: false,
             exclude: Vec::new(),
-            state: Some(data.join("shares").join(format!("{:08x}", crc32c::crc32c(&of)))),
+            state: Some(data.join("shares").join(format!("{:08x}", crc32c(&of)))),
             json: false,
             is_share: true,
             cluster: Cluster::at(here(node).to_string()),

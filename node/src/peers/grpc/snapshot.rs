@@ -1,6 +1,7 @@
 //! Fetches the whole state of a peer.
 
 use crate::storage::state::snapshot::Part;
+use baton_proto::checksum::crc32c;
 use baton_proto::v1::peers_client::PeersClient;
 use baton_proto::{Addressee, MESSAGE_MAX, SnapshotRequest, v1};
 use std::sync::mpsc::SyncSender;
@@ -30,7 +31,7 @@ pub(super) async fn fetch_snapshot(
     giver.put_in(request.metadata_mut());
     let mut chunks = within(patience, client.snapshot(request)).await?.into_inner();
     while let Some(chunk) = within(patience, chunks.message()).await? {
-        if crc32c::crc32c(&chunk.data) != chunk.crc {
+        if crc32c(&chunk.data) != chunk.crc {
             return Err("a chunk was damaged on the way".into());
         }
         let part: Part = postcard::from_bytes(&chunk.data).map_err(|e| format!("a chunk is not understood: {e}"))?;

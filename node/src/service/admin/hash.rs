@@ -2,6 +2,7 @@ use baton_core::meta::{Fault, Key, Store, encode_key, encode_value};
 use baton_core::node::in_force;
 use baton_core::protocol::COMPARES_ALL_KEYS;
 use baton_core::types::SessionId;
+use baton_proto::checksum::crc32c_append;
 
 /// Returns a checksum of the whole state.
 pub(super) fn hash(state: &dyn Store) -> Result<u32, Fault> {
@@ -9,7 +10,7 @@ pub(super) fn hash(state: &dyn Store) -> Result<u32, Fault> {
     let (mut hash, mut from) = (0, Key::Volume);
     for key in [Key::Members, Key::Version, Key::Rules, Key::Access] {
         let value = state.get(&key)?.and_then(|value| encode_value(&value).ok());
-        hash = crc32c::crc32c_append(hash, &value.unwrap_or_default());
+        hash = crc32c_append(hash, &value.unwrap_or_default());
     }
     let end = if in_force(state)? >= Some(COMPARES_ALL_KEYS) { Key::Delegated(SessionId(u64::MAX)) } else { Key::LAST };
     loop {
@@ -18,8 +19,8 @@ pub(super) fn hash(state: &dyn Store) -> Result<u32, Fault> {
         let full = step.len() == STEP;
         let taken = if full { STEP - 1 } else { step.len() };
         for (key, value) in &step[..taken] {
-            hash = crc32c::crc32c_append(hash, &encode_key(key));
-            hash = crc32c::crc32c_append(hash, &encode_value(value).unwrap_or_default());
+            hash = crc32c_append(hash, &encode_key(key));
+            hash = crc32c_append(hash, &encode_value(value).unwrap_or_default());
         }
         match step.into_iter().next_back() {
             Some((last, _)) if full => from = last,

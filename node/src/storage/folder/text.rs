@@ -3,6 +3,7 @@
 
 use super::error::FolderError;
 use crate::storage::sync_folder;
+use baton_proto::checksum::crc32c;
 use serde::Serialize;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -12,7 +13,7 @@ use std::path::Path;
 pub(super) const SUM: &str = "# checksum ";
 
 fn sum_of(text: &str) -> String {
-    format!("{:08x}", crc32c::crc32c(text.as_bytes()))
+    format!("{:08x}", crc32c(text.as_bytes()))
 }
 
 /// Returns the file's text, or `None` if there is no file.

@@ -6,6 +6,7 @@
 //!
 //! Invariant: a number in the file belongs to a write that was on the disk.
 
+use baton_proto::checksum::crc32c;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -35,5 +36,5 @@ impl Witness {
 
 fn encode(number: u64) -> Vec<u8> {
     let number = number.to_le_bytes();
-    [&number[..], &crc32c::crc32c(&number).to_le_bytes()].concat()
+    [&number[..], &crc32c(&number).to_le_bytes()].concat()
 }

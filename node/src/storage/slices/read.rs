@@ -5,6 +5,7 @@ use super::location::Location;
 use super::record::{self, BLOCK, HEADER_MAX, Header};
 use baton_core::types::SliceId;
 use baton_proto::Summed;
+use baton_proto::checksum::crc32c;
 use bytes::Bytes;
 use std::fs::File;
 use std::io;
@@ -65,7 +66,7 @@ fn summed_part(header: &Header, first: usize, blocks: &Bytes, part: Range<usize>
 /// Returns the first block that does not match its sum or was not read whole. `blocks` begins with number `first`.
 pub(super) fn damaged_block(header: &Header, first: usize, blocks: &[u8], expected: usize) -> Option<u32> {
     let mut sums = header.sums[first..].iter();
-    let number = blocks.chunks(BLOCK).position(|block| sums.next() != Some(&crc32c::crc32c(block)));
+    let number = blocks.chunks(BLOCK).position(|block| sums.next() != Some(&crc32c(block)));
     let cut = (blocks.len() < expected).then_some(blocks.len() / BLOCK);
     number.into_iter().chain(cut).min().map(|number| (first + number) as u32)
 }

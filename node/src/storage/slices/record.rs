@@ -15,6 +15,7 @@ use baton_core::limits::SLICE_MAX;
 use baton_core::types::{SessionId, SliceId};
 /// The number of bytes that one checksum covers, and so the smallest unit that is read.
 pub(super) use baton_proto::BLOCK;
+use baton_proto::checksum::crc32c;
 
 const MAGIC: &[u8; 8] = b"BatnSlc1";
 const FIXED: usize = 48;
@@ -61,7 +62,7 @@ pub(super) fn encode(id: SliceId, location: Location, sums: &[u32]) -> Vec<u8> {
     bytes.extend(location.segment.to_le_bytes());
     bytes.extend([0; 4]);
     sums.iter().for_each(|sum| bytes.extend(sum.to_le_bytes()));
-    let sum = crc32c::crc32c(&bytes[SUMMED..]);
+    let sum = crc32c(&bytes[SUMMED..]);
     bytes[8..SUMMED].copy_from_slice(&sum.to_le_bytes());
     bytes
 }
@@ -89,7 +90,7 @@ fn decode_header(bytes: &[u8], segment: u32, offset: u64) -> Option<Header> {
         return None;
     }
     let header = bytes.get(..data_start(len) as usize)?;
-    if word(8)? != crc32c::crc32c(&header[SUMMED..]) || long(32)? != offset || word(40)? != segment {
+    if word(8)? != crc32c(&header[SUMMED..]) || long(32)? != offset || word(40)? != segment {
         return None;
     }
     let id = SliceId { session: SessionId(long(16)?), number: long(24)? };

@@ -8,6 +8,7 @@
 
 use crate::storage::sync_and_uncache;
 use crate::unpoisoned::unpoisoned;
+use baton_proto::checksum::{crc32c, crc32c_append};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
 use std::io;
@@ -87,8 +88,8 @@ fn blocks(len: u64) -> usize {
 }
 
 fn sum(block: &[u8]) -> u32 {
-    let sum = crc32c::crc32c(block);
-    if block.len() == BLOCK { sum } else { crc32c::crc32c_append(sum, &[0; BLOCK][block.len()..]) }
+    let sum = crc32c(block);
+    if block.len() == BLOCK { sum } else { crc32c_append(sum, &[0; BLOCK][block.len()..]) }
 }
 
 impl redb::StorageBackend for CheckedFile {

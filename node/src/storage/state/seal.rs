@@ -2,11 +2,12 @@
 //! repair.
 
 use super::why::{Why, damage};
+use baton_proto::checksum::{crc32c, crc32c_append};
 
 const SUM: usize = 4;
 
 fn sum(key: &[u8], value: &[u8]) -> [u8; SUM] {
-    crc32c::crc32c_append(crc32c::crc32c(key), value).to_le_bytes()
+    crc32c_append(crc32c(key), value).to_le_bytes()
 }
 
 pub(super) fn seal(key: &[u8], value: &[u8]) -> Vec<u8> {

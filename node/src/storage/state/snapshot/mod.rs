@@ -9,6 +9,7 @@ mod export;
 mod import;
 
 use crate::storage::Mark;
+use baton_proto::checksum::crc32c_append;
 pub use export::Export;
 pub use import::{Import, Sealed};
 use serde::{Deserialize, Serialize};
@@ -37,7 +38,7 @@ impl Total {
             self.bytes += (key.len() + value.len()) as u64;
             let lengths = ((key.len() as u64) << 32 | value.len() as u64).to_le_bytes();
             for bytes in [&lengths[..], key, value] {
-                self.sum = crc32c::crc32c_append(self.sum, bytes);
+                self.sum = crc32c_append(self.sum, bytes);
             }
         }
         self.pairs += pairs.len() as u64;
