@@ -2,8 +2,8 @@
 //! allows. A node handles one thing after the other, so a longer operation would delay everybody.
 
 use baton_core::limits::{
-    COPY_MAX, DELEGATED_AT_ONCE, INLINE_WRITE_MAX, LISTING_MAX, OPERATION_KEYS_MAX, READ_MAX, REPLAYED_WRITE_MAX,
-    SLICE_MAX,
+    COPY_MAX, DELEGATED_AT_ONCE, INLINE_WRITE_MAX, JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, LISTING_MAX,
+    OPERATION_KEYS_MAX, READ_MAX, REPLAYED_WRITE_MAX, SLICE_MAX,
 };
 use baton_core::meta::locks::{LockKind, LockOwner};
 use baton_core::meta::ops::*;
@@ -158,12 +158,21 @@ impl World {
         let lock =
             Lock { ino, owner: 1, kind: LockKind::Process, pid: 1, start: 0, end: 9, exclusive: true, ticket: None };
         let rename = |text, new_dir, how| Rename { dir: ROOT, name: name(text), new_dir, new_name: name("0"), how };
-        let longest = Box::new(write(0, WriteData::Inline(vec![1; REPLAYED_WRITE_MAX].into())).into());
-        let mut replay = Replay { op: longest, stamp: Stamp::new(3, 0), made: None, merged: 9, outcome: 0 };
-        replay.outcome = replay.carry_out(&mut Txn::new(&self.store, replay.stamp), &Cred::ROOT).unwrap().1;
+        // Returns so many writes of this length, each over the extents of another range.
+        let replays = |count: usize, len: usize, from: u64| {
+            let mut txn = Txn::new(&self.store, Stamp::new(3, 0));
+            Vec::from_iter((from..).step_by(len).take(count).map(|offset| {
+                let op = Box::new(write(offset, WriteData::Inline(vec![1; len].into())).into());
+                let replay = Replay { op, stamp: txn.now, made: None, merged: 9, outcome: 0 };
+                Replay { outcome: replay.carry_out(&mut txn, &Cred::ROOT).unwrap().1, ..replay }
+            }))
+        };
         let many: Vec<Ino> = (dir.0..).take(DELEGATED_AT_ONCE).map(Ino).collect();
         vec![
-            replay.into(),
+            replays(1, REPLAYED_WRITE_MAX, 0).remove(0).into(),
+            ReplayWrites { writes: replays(JOINT_WRITES_MAX, 1_000, 0) }.into(),
+            ReplayWrites { writes: replays(JOINT_WRITES_MAX, JOINT_WRITES_BYTES_MAX / JOINT_WRITES_MAX, SLICES_FROM) }
+                .into(),
             Reserve {}.into(),
             Delegate { inos: many.clone() }.into(),
             DelegateLarge { dir }.into(),

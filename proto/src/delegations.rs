@@ -1,10 +1,12 @@
 //! The commands and answers about delegations.
 
 use crate::bad::{BadMessage, Why};
-use crate::field::{Field, at_most, messages, need};
+use crate::field::{Field, at_least, at_most, messages, need};
 use crate::v1;
-use baton_core::limits::{DELEGATED_AT_ONCE, REPLAYED_WRITE_MAX};
-use baton_core::meta::ops::{Delegate, DelegateLarge, Forward, GetTerms, GiveWay, Replay, Reserve, Return, WriteData};
+use baton_core::limits::{DELEGATED_AT_ONCE, JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, REPLAYED_WRITE_MAX};
+use baton_core::meta::ops::{
+    Delegate, DelegateLarge, Forward, GetTerms, GiveWay, Replay, ReplayWrites, Reserve, Return, WriteData,
+};
 use baton_core::meta::{Op, Terms};
 
 messages! {
@@ -12,11 +14,12 @@ messages! {
     Delegate = v1::Delegate { inos } if delegate_fits;
     DelegateLarge = v1::DelegateLarge { dir };
     Replay = v1::Replay { op, stamp, made, merged, outcome } if replay_fits;
+    ReplayWrites = v1::ReplayWrites { writes } if joint_writes_fit;
     Forward = v1::Forward { op, made, held, found } if forward_fits;
     Return = v1::Return { dirs, others } if return_fits;
     GiveWay = v1::GiveWay {};
     GetTerms = v1::GetTerms {};
-    Terms = v1::Terms { lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range };
+    Terms = v1::Terms { lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range, has_joint_writes };
 }
 
 fn delegate_fits(op: &Delegate) -> Result<(), BadMessage> {
@@ -25,6 +28,16 @@ fn delegate_fits(op: &Delegate) -> Result<(), BadMessage> {
 
 fn replay_fits(op: &Replay) -> Result<(), BadMessage> {
     at_most(op.merged as usize, REPLAYED_WRITE_MAX, "merged")
+}
+
+fn joint_writes_fit(op: &ReplayWrites) -> Result<(), BadMessage> {
+    at_least(op.writes.len(), 1, "writes")?;
+    at_most(op.writes.len(), JOINT_WRITES_MAX, "writes")?;
+    let lens = op.writes.iter().map(|replay| match &*replay.op {
+        Op::Write(write) if replay.made.is_none() => Ok(write.data.size() as usize),
+        _ => Err(Why::Order("only writes can be joined").at("writes")),
+    });
+    at_most(lens.sum::<Result<usize, _>>()?, JOINT_WRITES_BYTES_MAX, "writes")
 }
 
 fn forward_fits(op: &Forward) -> Result<(), BadMessage> {

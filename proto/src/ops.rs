@@ -17,7 +17,7 @@ choices! {
         SetAttr, Create, Mknod, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, Write, Fallocate, CopyRange, SetXattr,
         RemoveXattr, Reap, Settle, PlaceSlice, Merge, Lock, Unlock, CancelLock, ForgetBroken, BreakLocks, CreateWhole,
         PlaceFiles,
-        Reserve, Delegate, DelegateLarge, Return, GiveWay; Replay, Forward
+        Reserve, Delegate, DelegateLarge, Return, GiveWay, ReplayWrites; Replay, Forward
     }
     Query = WireQuery {
         Lookup, GetAttr, ReadLink, ReadDir, Open, ReadLayout, Seek, GetXattr, ListXattr, GetStatFs, GetLock,

@@ -58,12 +58,12 @@ pub fn in_messages(commands: Vec<Command>) -> Vec<Vec<Command>> {
 }
 
 /// An upper bound for the bytes of a command in a message: the fields that can be long, and a kilobyte for the rest
-/// (two names at most, and some twenty numbers).
+/// of each part (two names at most, and some twenty numbers).
 fn room_for(command: &Command) -> usize {
     const VARINT64_MAX: usize = 10;
     let slice = |slice: &SliceRef| slice.nodes.len() * VARINT64_MAX;
-    let op = match command.op.plain() {
-        op @ (Op::Delegate(_) | Op::Return(_)) => op.weight(),
+    let long_fields = |part: &Op| match part {
+        Op::Delegate(_) | Op::Return(_) => part.weight(),
         Op::Write(write) => match &write.data {
             WriteData::Inline(bytes) => bytes.len(),
             WriteData::Slice(of) => slice(of),
@@ -75,7 +75,7 @@ fn room_for(command: &Command) -> usize {
         _ => 0,
     };
     let inos = if let Op::Forward(op) = &command.op { op.held.len() + op.found.len() } else { 0 };
-    1024 + op + inos * VARINT64_MAX + command.cred.weight()
+    command.op.parts().map(|part| 1024 + long_fields(part)).sum::<usize>() + inos * VARINT64_MAX + command.cred.weight()
 }
 
 pub(crate) fn wire_question(id: u64, cred: Cred, query: Query) -> v1::Question {

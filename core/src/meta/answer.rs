@@ -74,6 +74,8 @@ pub struct Terms {
     pub has_handover: bool,
     /// Whether a holder may copy files ahead.
     pub has_copy_range: bool,
+    /// Whether one command may repeat writes to several files.
+    pub has_joint_writes: bool,
 }
 
 /// An entry of a listing. The caller adds `.` and `..` itself.

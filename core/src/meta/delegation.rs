@@ -9,7 +9,8 @@
 //!                                       +-> delegated +-- Forward: the state runs it, and the mount gets the records
 //!   Delegate (existing objects) --------+             +-- Return
 //! ```
-//! `DelegateLarge` is `Delegate` for a directory whose names do not fit into one reply.
+//! `DelegateLarge` is `Delegate` for a directory whose names do not fit into one reply. `ReplayWrites` is
+//! `Replay` for writes to several files at once.
 //!
 //! Delegations are part of the state, so a new leader has nothing to recover. A return is a command like any other,
 //! so it comes after all changes that the mount has made.

@@ -46,7 +46,7 @@ operations! {
         SetAttr, Create, Mknod, Mkdir, Symlink, Link, Unlink, Rmdir, Rename, Write, Fallocate, CopyRange, SetXattr,
         RemoveXattr, Reap, Settle, PlaceSlice, Merge, Lock, Unlock, CancelLock, ForgetBroken, BreakLocks, CreateWhole,
         PlaceFiles,
-        Reserve, Delegate, Replay, Forward, Return, DelegateLarge, GiveWay,
+        Reserve, Delegate, Replay, Forward, Return, DelegateLarge, GiveWay, ReplayWrites,
     }
 }
 
@@ -67,9 +67,38 @@ impl Op {
         }
     }
 
+    /// Returns the [plain](Self::plain) operation, or each of the joint writes.
+    pub fn parts(&self) -> impl Iterator<Item = &Op> {
+        let only = self.replays().is_empty().then(|| self.plain());
+        self.replays().iter().map(|replay| &*replay.op).chain(only)
+    }
+
+    /// Returns the changes that a mount has made ahead, if the operation repeats any.
+    pub fn replays(&self) -> &[Replay] {
+        match self {
+            Op::Replay(replay) => std::slice::from_ref(replay),
+            Op::ReplayWrites(joint) => &joint.writes,
+            _ => &[],
+        }
+    }
+
+    pub(crate) fn replays_mut(&mut self) -> &mut [Replay] {
+        match self {
+            Op::Replay(replay) => std::slice::from_mut(replay),
+            Op::ReplayWrites(joint) => &mut joint.writes,
+            _ => &mut [],
+        }
+    }
+
+    /// Whether the operation repeats changes that a mount has made ahead.
+    pub fn is_replay(&self) -> bool {
+        matches!(self, Op::Replay(_) | Op::ReplayWrites(_))
+    }
+
     pub fn is_about_delegations(&self) -> bool {
         self.delegates().is_some()
-            || matches!(self, Op::Reserve(_) | Op::Replay(_) | Op::Forward(_) | Op::Return(_) | Op::GiveWay(_))
+            || self.is_replay()
+            || matches!(self, Op::Reserve(_) | Op::Forward(_) | Op::Return(_) | Op::GiveWay(_))
     }
 
     /// Returns the existing objects whose delegation the operation asks for, if it is such a request.
@@ -114,6 +143,7 @@ impl Op {
                 WriteData::Inline(bytes) => bytes.len(),
                 WriteData::Slice(_) => INLINE_WRITE_MAX,
             },
+            Op::ReplayWrites(_) => self.parts().map(Op::weight).sum(),
             Op::SetAttr(SetAttr { size: Some(_), .. })
             | Op::Create(Create { truncate: true, .. })
             | Op::Fallocate(_) => INLINE_WRITE_MAX,
@@ -131,6 +161,7 @@ impl Op {
     pub fn copy_payload(&mut self) {
         match self {
             Op::Replay(Replay { op, .. }) | Op::Forward(Forward { op, .. }) => op.copy_payload(),
+            Op::ReplayWrites(joint) => joint.writes.iter_mut().for_each(|write| write.op.copy_payload()),
             Op::Write(Write { data: WriteData::Inline(bytes), .. })
             | Op::CreateWhole(CreateWhole { data: bytes, .. })
             | Op::SetXattr(SetXattr { value: bytes, .. })
@@ -151,6 +182,7 @@ impl Op {
                 | Op::Symlink(_)
                 | Op::Link(_)
                 | Op::Write(_)
+                | Op::ReplayWrites(_)
                 | Op::Fallocate(Fallocate { how: FallocateHow::Allocate | FallocateHow::ZeroRange, .. })
                 | Op::CopyRange(_)
                 | Op::SetXattr(_)

@@ -48,7 +48,7 @@ impl Op {
             // Only its holder has copies of a delegated object. But a command that has looked up a name in a delegated
             // directory may have found the wrong object, and must not be applied after the return.
             Op::Return(op) => touched.extend(op.dirs.iter().copied().map(Object::all_names)),
-            Op::Replay(_) | Op::Reserve(_) | Op::Forward(_) | Op::GiveWay(_) => {}
+            Op::Replay(_) | Op::ReplayWrites(_) | Op::Reserve(_) | Op::Forward(_) | Op::GiveWay(_) => {}
             Op::SetAttr(op) => {
                 touched.push(Object::Whole(op.ino));
                 if op.mode.is_some() || op.uid.is_some() || op.gid.is_some() {

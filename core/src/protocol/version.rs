@@ -117,8 +117,11 @@ pub(crate) const INHERITS_SLICES: u32 = 28;
 /// The first version in which `fsck` compares the nodes' records of hard links and delegations too.
 pub const COMPARES_ALL_KEYS: u32 = 28;
 
+/// The first version in which one command can repeat writes to several files.
+pub(crate) const JOINS_WRITES: u32 = 29;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = MERGES_BY_SIPHASH;
+pub const NEWEST: u32 = JOINS_WRITES;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

@@ -95,8 +95,10 @@ impl Meter {
             if mount.timed.len() < TIMED_MAX {
                 mount.timed.push_back((command.number, now));
             }
-            let (session, (file, written)) = (mount.session, target(&command.op));
-            counts.count(session, file, Work { written, ..ONE_OPERATION });
+            let session = mount.session;
+            for (file, written) in command.op.parts().map(target) {
+                counts.count(session, file, Work { written, ..ONE_OPERATION });
+            }
         }
     }
 
@@ -149,7 +151,7 @@ impl Counts {
 
 /// Returns the file or folder that an operation works on, and the bytes that it writes.
 fn target(op: &Op) -> (Option<Ino>, u64) {
-    match op.plain() {
+    match op {
         Op::Write(Write { ino, data: WriteData::Inline(bytes), .. }) => (Some(*ino), bytes.len() as u64),
         Op::Write(Write { ino, data: WriteData::Slice(slice), .. }) => (Some(*ino), slice.len.into()),
         Op::CreateWhole(create) => (Some(create.dir), create.data.len() as u64),

@@ -152,6 +152,26 @@ fn callers_and_clients() {
 }
 
 #[test]
+fn joint_writes_are_few_short_and_nothing_but_writes() {
+    let replay = |op: Op| Replay { op: Box::new(op), stamp: Stamp::new(1, 0), made: None, merged: 0, outcome: 0 };
+    let write = |len| {
+        replay(
+            Write { ino: Ino(2), at: WriteAt::Offset(0), data: WriteData::Inline(zeros(len)), kill_suid: false }.into(),
+        )
+    };
+    let longest = vec![write(JOINT_WRITES_BYTES_MAX / 8); 8];
+    for writes in [vec![write(1); JOINT_WRITES_MAX], longest] {
+        assert_eq!(refused(ReplayWrites { writes: writes.clone() }), None);
+        assert_eq!(refused(ReplayWrites { writes: [writes, vec![write(1)]].concat() }), at("op.ReplayWrites.writes"));
+    }
+    let unlink = replay(Unlink { dir: DIR, name: name() }.into());
+    for writes in [vec![], vec![write(1), unlink], vec![Replay { made: Some(DIR), ..write(1) }]] {
+        assert_eq!(refused(ReplayWrites { writes }), at("op.ReplayWrites.writes"));
+    }
+    assert_eq!(refused(replay(ReplayWrites { writes: vec![write(1)] }.into())), at("op.Replay.op.op"));
+}
+
+#[test]
 fn a_list_of_commands_is_as_long_as_the_window() {
     let list = |n| vec![command(Unlink { dir: DIR, name: name() }); n];
     for (n, good) in [(SESSION_WINDOW, true), (SESSION_WINDOW + 1, false)] {

@@ -32,6 +32,11 @@ impl Finder {
                 }
             }
             Op::Replay(_) | Op::Forward(_) => return self.find(state, op.plain(), changed),
+            Op::ReplayWrites(joint) => {
+                for write in &joint.writes {
+                    found.extend(self.find(state, &write.op, changed)?);
+                }
+            }
             Op::Reserve(_) | Op::Delegate(_) | Op::DelegateLarge(_) | Op::Return(_) | Op::GiveWay(_) => {}
             Op::Rename(op) => self.rename(state, op, changed, &mut found)?,
             Op::SetAttr(op) => self.object(state, op.ino, changed, false, &mut found)?,

@@ -57,7 +57,7 @@ impl Replay {
                 inode.version.0 += u64::from(self.merged - 1);
             })?;
         }
-        Ok((answer, outcome(txn, digest)))
+        Ok((answer, self.outcome_in(txn, digest)))
     }
 
     /// Returns the replay of a write at the end of a file, and the file after it. This is a shortcut of
@@ -78,23 +78,25 @@ impl Replay {
         let op = Box::new(Write { at, ..write }.into());
         Some((Replay { op, stamp, made: None, merged: 0, outcome: digest.end() }, after))
     }
-}
 
-/// Completes a digest with the changed inodes and locks.
-fn outcome<S: Store + ?Sized>(txn: &Txn<'_, S>, mut digest: WeakDigest) -> u64 {
-    for change in txn.changes() {
-        match change {
-            (Key::Inode(ino), Some(Value::Inode(inode))) => add_inode(&mut digest, *ino, inode),
-            (Key::Locks(_), Some(Value::Locks(locks))) => {
-                for lock in &locks.held {
-                    digest.add_numbers([lock.by.owner, lock.start, lock.end, lock.exclusive.into()]);
+    /// Completes a digest with the changed inodes and locks.
+    fn outcome_in<S: Store + ?Sized>(&self, txn: &Txn<'_, S>, mut digest: WeakDigest) -> u64 {
+        // A write may share its transaction with writes to other files.
+        let is_own = |ino: Ino| !matches!(&*self.op, Op::Write(write) if write.ino != ino);
+        for change in txn.changes() {
+            match change {
+                (Key::Inode(ino), Some(Value::Inode(inode))) if is_own(*ino) => add_inode(&mut digest, *ino, inode),
+                (Key::Locks(_), Some(Value::Locks(locks))) => {
+                    for lock in &locks.held {
+                        digest.add_numbers([lock.by.owner, lock.start, lock.end, lock.exclusive.into()]);
+                    }
                 }
+                (Key::Locks(ino), None) => digest.add_numbers([ino.0]),
+                _ => {}
             }
-            (Key::Locks(ino), None) => digest.add_numbers([ino.0]),
-            _ => {}
         }
+        digest.end()
     }
-    digest.end()
 }
 
 /// Adds an inode to a digest, without the fields that freeing extents changes in the background.

@@ -36,7 +36,7 @@ impl Step for Write {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<Answer> {
         let mut inode = txn.file(self.ino)?;
         locks::must_not_be_broken(txn, self.ino)?;
-        let len = self.data.len();
+        let len = self.data.size();
         let (offset, is_whole) = match self.at {
             WriteAt::Offset(offset) => (offset, false),
             WriteAt::End => (inode.size, false),
@@ -74,7 +74,8 @@ impl Step for Write {
 }
 
 impl WriteData {
-    pub(crate) fn len(&self) -> u64 {
+    /// Returns the number of bytes.
+    pub fn size(&self) -> u64 {
         match self {
             WriteData::Inline(bytes) => bytes.len() as u64,
             WriteData::Slice(slice) => u64::from(slice.len),

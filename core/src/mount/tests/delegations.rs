@@ -36,6 +36,7 @@ impl Script {
             has_rules: false,
             has_locks: true,
             has_large: true,
+            has_joint_writes: true,
             has_handover: true,
             has_copy_range: true,
         };

@@ -143,6 +143,7 @@ impl Holders {
             has_large: here.state.delegates_large(),
             has_handover: here.state.hands_over(),
             has_copy_range: here.state.replays_copy_range(),
+            has_joint_writes: here.state.joins_writes(),
         }
     }
 

@@ -3,7 +3,6 @@
 use super::room::denied;
 use super::{Here, Item, Leader, Outbox};
 use crate::limits::WAITING_CHANGES_MAX;
-use crate::meta::Op;
 use crate::protocol::{Batch, encode_batch};
 use crate::session::{Command, Reply};
 use crate::types::{Errno, NodeId, Principal, SessionId, Stamp};
@@ -87,11 +86,11 @@ impl Leader {
     fn stamp_for(&mut self, items: &[Item], here: &Here) -> Stamp {
         let date = here.date.now();
         for item in items {
-            if let Item::Command { command: Command { session, op: Op::Replay(replay), .. }, .. } = item
-                && replay.stamp >= date
-                && here.state.may_work_ahead(*session)
-            {
-                self.stamper.saw(replay.stamp, date);
+            let Item::Command { command, .. } = item else { continue };
+            for replay in command.op.replays() {
+                if replay.stamp >= date && here.state.may_work_ahead(command.session) {
+                    self.stamper.saw(replay.stamp, date);
+                }
             }
         }
         self.stamper.next(date)

@@ -19,12 +19,12 @@ const COUNTED_MAX: u64 = 1 << 62;
 /// this node became the leader.
 pub(super) fn denied(op: &Op, since: u64, here: &Here) -> Option<Errno> {
     // A program was told that a replayed change has succeeded, so it may use most of the reserve.
-    let reserve = if matches!(op, Op::Replay(_)) { DISK_RESERVE / 4 } else { DISK_RESERVE };
+    let reserve = if op.is_replay() { DISK_RESERVE / 4 } else { DISK_RESERVE };
     let op = op.plain();
     if matches!(op, Op::Reap(_) | Op::Settle(_) | Op::PlaceSlice(_) | Op::Merge(_) | Op::BreakLocks(_)) {
         return Some(Errno::EPERM);
     }
-    (op.grows() && is_full(reserve, stored_on(op), since, here) || is_beyond_all_room(op, here))
+    (op.grows() && is_full(reserve, &stored_on(op), since, here) || is_beyond_all_room(op, here))
         .then_some(Errno::ENOSPC)
 }
 
@@ -43,12 +43,13 @@ fn is_beyond_all_room(op: &Op, here: &Here) -> bool {
     *len > RESERVED_MAX || room > 0 && *len > room || counted > COUNTED_MAX
 }
 
-/// Returns the nodes that have just stored the data of a write.
-fn stored_on(op: &Op) -> &[NodeId] {
-    match op {
-        Op::Write(Write { data: WriteData::Slice(slice), .. }) => &slice.nodes,
+/// Returns the nodes that have just stored the data of an operation's writes.
+fn stored_on(op: &Op) -> Vec<NodeId> {
+    let nodes = op.parts().flat_map(|part| match part {
+        Op::Write(Write { data: WriteData::Slice(slice), .. }) => &slice.nodes[..],
         _ => &[],
-    }
+    });
+    nodes.copied().collect()
 }
 
 /// Whether a voter's disk is full and those voters that are reachable and have room are no majority. As long as they

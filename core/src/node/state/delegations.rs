@@ -6,7 +6,8 @@ use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
 use crate::protocol::{
-    DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, REPLAYS_COPY_RANGE, REVOKES_SOME,
+    DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, JOINS_WRITES, REPLAYS_COPY_RANGE,
+    REVOKES_SOME,
 };
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::Memo;
@@ -39,6 +40,11 @@ impl State {
         self.in_force >= Some(REPLAYS_COPY_RANGE)
     }
 
+    /// Whether the version in force lets one command repeat writes to several files.
+    pub(in crate::node) fn joins_writes(&self) -> bool {
+        self.in_force >= Some(JOINS_WRITES)
+    }
+
     /// Whether the version in force revokes delegations of sessions that are alive.
     pub(in crate::node) fn revokes_some(&self) -> bool {
         self.in_force >= Some(REVOKES_SOME)
@@ -49,6 +55,7 @@ impl State {
         match op {
             Op::DelegateLarge(_) => self.delegates_large(),
             Op::GiveWay(_) => self.in_force >= Some(GIVES_WAY),
+            Op::ReplayWrites(_) => self.joins_writes(),
             op => self.delegates() || !op.is_about_delegations(),
         }
     }
@@ -96,10 +103,11 @@ impl State {
     /// many covers, but a replay has to succeed at once.
     pub(super) fn step_before(&self, item: &Item) -> Option<Op> {
         let Item::Command { command, .. } = item else { return None };
-        let Op::Replay(replay) = &command.op else { return None };
-        let ino = replay.op.changes_bytes_of().filter(|ino| self.holder(*ino) == Some(command.session))?;
-        let Ok(Some(Value::Inode(inode))) = self.read().get(&Key::Inode(ino)) else { return None };
-        is_crowded(&inode).then(|| Settle { ino }.into())
+        let files = command.op.replays().iter().filter_map(|replay| replay.op.changes_bytes_of());
+        files.filter(|ino| self.holder(*ino) == Some(command.session)).find_map(|ino| {
+            let Ok(Some(Value::Inode(inode))) = self.read().get(&Key::Inode(ino)) else { return None };
+            is_crowded(&inode).then(|| Settle { ino }.into())
+        })
     }
 
     /// Returns an object whose delegation keeps a session's command from being applied: the object is delegated and
@@ -157,7 +165,8 @@ impl State {
     /// Returns the report of an operation that a mount has carried out ahead, and that has failed here.
     pub(super) fn why_replay_failed(&self, session: SessionId, op: &Op, reply: Reply) -> Output {
         // Directories come first: a name in a revoked one may refer to an object that the mount has never held.
-        let mut used = op.names().into_iter().map(|(dir, _)| dir).chain(op.uses_or_locks(&*self.read()));
+        let objects = op.parts().flat_map(|part| part.uses_or_locks(&*self.read()));
+        let mut used = op.names().into_iter().map(|(dir, _)| dir).chain(objects);
         match used.find(|ino| self.revokes_some() && self.holder(*ino) != Some(session)) {
             Some(ino) => Output::CameTooLate { session, ino },
             None => Output::Mispredicted { session, what: op.name(), reply },

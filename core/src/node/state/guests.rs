@@ -152,10 +152,8 @@ impl State {
         load: &mut Load,
     ) -> Result<(), Stop> {
         // A foreign slice in one's own file would give its bytes away.
-        if let Op::Write(Write { data: WriteData::Slice(slice), .. }) = op.plain()
-            && slice.id.session != session
-            && self.knows_guests()
-        {
+        let is_foreign = |part: &Op| matches!(part, Op::Write(Write { data: WriteData::Slice(slice), .. }) if slice.id.session != session);
+        if op.parts().any(is_foreign) && self.knows_guests() {
             return Err(Errno::EPERM.into());
         }
         if who == Principal::Operator {

@@ -178,15 +178,17 @@ impl State {
             None => self.run((entry.stamp, Some(id)), &cred, &op, load),
         };
         // The mount relies on these commands, and so do all its later ones.
-        if matches!(op, Op::Replay(_) | Op::Return(_)) && reply != Reply::Done(Answer::Done) {
+        if (op.is_replay() || matches!(op, Op::Return(_))) && reply != Reply::Done(Answer::Done) {
             if is_allowed && deny.is_none() {
                 self.does(self.why_replay_failed(id, op.plain(), reply));
             }
             self.end_session(id);
             return Outcome::Gone;
         }
-        if let (Op::Write(write), Reply::Done(_)) = (op.plain(), &reply) {
-            self.written += write.data.len();
+        for part in op.parts() {
+            if let (Op::Write(write), Reply::Done(_)) = (part, &reply) {
+                self.written += write.data.size();
+            }
         }
         let acked = self.taken_for_acked(id, number, acked);
         if let Some(session) = self.sessions.get_mut(&id) {

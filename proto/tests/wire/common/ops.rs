@@ -138,7 +138,16 @@ pub(crate) fn rule() -> impl Strategy<Value = Rule> {
 fn delegation_op() -> impl Strategy<Value = Op> {
     let inos = || vec(ino(), 0..5);
     let inner = || (prop_oneof![name_op(), write()].prop_map(Box::new), option::of(ino()));
+    let short = write().prop_filter("a short write", |op| op.weight() < 1_000).prop_map(Box::new);
+    let joint = (short, stamp(), 0..1000u32, any::<u64>()).prop_map(|(op, stamp, merged, outcome)| Replay {
+        op,
+        stamp,
+        made: None,
+        merged,
+        outcome,
+    });
     prop_oneof![
+        vec(joint, 1..4).prop_map(|writes| ReplayWrites { writes }.into()),
         Just(Reserve {}.into()),
         Just(GiveWay {}.into()),
         inos().prop_map(|inos| Delegate { inos }.into()),

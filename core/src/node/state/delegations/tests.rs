@@ -6,7 +6,7 @@ use crate::meta::{Inode, Memory, Txn, delegation};
 use crate::node::load::Load;
 use crate::protocol::{Batch, NEWEST, REFUSES_AFTER_RETURN, RESETS_CTIME, RETURNS_GATES, Speaks, encode_batch};
 use crate::session::Command;
-use crate::types::{ClusterId, Cred, Kind, Name, Owner, Principal, Stamp};
+use crate::types::{ClusterId, Cred, Kind, Name, NodeId, Owner, Principal, SliceId, Stamp};
 use raft::eraftpb::Entry;
 
 const HOLDER: SessionId = SessionId(1);
@@ -42,7 +42,11 @@ fn delegated() -> State {
 }
 
 fn file(state: &State) -> Inode {
-    let Ok(Some(Value::Inode(inode))) = state.read().get(&Key::Inode(FILE)) else { panic!("the file is gone") };
+    inode(state, FILE)
+}
+
+fn inode(state: &State, ino: Ino) -> Inode {
+    let Ok(Some(Value::Inode(inode))) = state.read().get(&Key::Inode(ino)) else { panic!("the file is gone") };
     inode
 }
 
@@ -58,8 +62,8 @@ fn write(place: u64) -> Write {
 /// Predicts a write as a mount does, which knows the inode and no covers.
 fn predicted(state: &State, write: Write) -> Replay {
     let volume = state.read().get(&Key::Volume).unwrap().unwrap();
-    let known =
-        Memory([(Key::Volume, volume), (Key::Inode(FILE), Value::Inode(Inode { covers: 0, ..file(state) }))].into());
+    let file = Value::Inode(Inode { covers: 0, ..inode(state, write.ino) });
+    let known = Memory([(Key::Volume, volume), (Key::Inode(write.ino), file)].into());
     testing::predicted(&known, write, Stamp::new(2, 0))
 }
 
@@ -106,6 +110,59 @@ fn a_replay_succeeds_on_a_file_with_too_many_covers() {
         assert_eq!(act(&mut state, HOLDER, replay), Some(Reply::Done(Answer::Done)));
     }
     assert!(is_crowded(&file(&state)));
+}
+
+const SECOND: Ino = Ino(3);
+
+/// Returns a state with two delegated files that knows joint writes.
+fn two_delegated() -> State {
+    let mut state = delegated();
+    apply(&mut state, Item::Raise(JOINS_WRITES));
+    act(&mut state, HOLDER, Mknod { dir: Ino::ROOT, name: name("second"), kind: Kind::File, mode: 0o644, rdev: 0 });
+    act(&mut state, HOLDER, Delegate { inos: vec![SECOND] });
+    state
+}
+
+fn joint(state: &State, offset: u64) -> ReplayWrites {
+    let at = WriteAt::Offset(offset);
+    ReplayWrites { writes: [SECOND, FILE].map(|ino| predicted(state, Write { ino, at, ..write(0) })).into() }
+}
+
+#[test]
+fn joint_writes_succeed_on_files_with_too_many_covers() {
+    let mut state = two_delegated();
+    // Each write of the second pass lies over two extents.
+    for page in (0..400).step_by(2).chain((1..400).step_by(4)) {
+        let writes = joint(&state, page * 4_096);
+        assert!(state.knows(&writes.clone().into()) && !delegated().knows(&writes.clone().into()));
+        assert_eq!(act(&mut state, HOLDER, writes), Some(Reply::Done(Answer::Done)));
+    }
+    assert!(
+        [FILE, SECOND].map(|ino| inode(&state, ino)).iter().all(|file| file.size == 400 * 4_096 && is_crowded(file))
+    );
+    assert_eq!(state.written, 600 * 8_192);
+}
+
+#[test]
+fn no_joint_write_takes_effect_if_the_last_file_was_revoked() {
+    let mut state = two_delegated();
+    let (writes, last) = (joint(&state, 0), state.sessions[&HOLDER].last);
+    apply(&mut state, Item::RevokeSome { session: HOLDER, last, inos: vec![FILE] });
+    assert_eq!(act(&mut state, HOLDER, writes), None);
+    assert_eq!([FILE, SECOND].map(|ino| inode(&state, ino).size), [0, 0]);
+    assert!(state.effects.iter().any(|effect| matches!(effect, Effect::Do(Output::CameTooLate { ino: FILE, .. }))));
+}
+
+#[test]
+fn joint_writes_cannot_take_the_slice_of_another_session() {
+    for (session, size) in [(HOLDER, 9), (OTHER, 0)] {
+        let mut state = two_delegated();
+        let data = WriteData::Slice(SliceRef { id: SliceId { session, number: 1 }, len: 9, nodes: vec![NodeId(1)] });
+        let mut writes = joint(&state, 0);
+        writes.writes[1] = predicted(&state, Write { data, ..write(0) });
+        act(&mut state, HOLDER, writes);
+        assert_eq!(file(&state).size, size);
+    }
 }
 
 fn lock(start: u64) -> Lock {
