@@ -70,6 +70,7 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
     let plan = |seed| Plan { guests: (17..=20).contains(&seed), ..Plan::new(seed, Size::Small).working_ahead() };
     let kinds = [
         "change made ahead",
+        "joint writes",
         "delegations recalled",
         "copies handed over",
         "delegations revoked",

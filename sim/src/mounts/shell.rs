@@ -155,6 +155,9 @@ impl Shell {
                 if matches!(command.op, Op::DelegateLarge(_)) {
                     scene.count("large directory asked for");
                 }
+                if matches!(command.op, Op::ReplayWrites(_)) {
+                    scene.count("joint writes");
+                }
                 if is_replayed_lock(&command.op) {
                     // This is no change of the tree.
                     scene.count("lock decided by a mount");

@@ -115,6 +115,12 @@ impl Process {
                 let walk = self.known.iter().cycle().take(12);
                 self.script.extend(walk.map(|&ino| Act::Chmod { ino, mode: 0o600 | rng.below(64) as u16 }))
             }
+            (6, _) if self.open.len() > 1 => {
+                for &Held { ino, .. } in self.open.iter().cycle().take(3 * self.open.len()) {
+                    let longest = if rng.one_in(20) { 70_000 } else { 500 };
+                    self.script.push_back(Act::Write { ino, at: None, len: rng.range(1, longest), id: rng.next() });
+                }
+            }
             _ => {}
         }
         let all = (std::mem::replace(&mut self.dirs, self.home.clone()), self.log.take());

@@ -9,7 +9,6 @@
 
 use crate::check::{Act, History, Record, Saw};
 use baton_core::limits::DELEGATION_LEASE_US;
-use baton_core::meta::Op;
 use baton_core::session::Command;
 use baton_core::types::{Ino, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,8 +53,9 @@ impl Journals {
     }
 
     pub(crate) fn sent(&mut self, command: &Command) {
-        if let Op::Replay(replay) = &command.op {
-            self.of(command.session).commands.insert(command.number, 1 + replay.merged as usize);
+        if command.op.is_replay() {
+            let changes = command.op.replays().iter().map(|replay| 1 + replay.merged as usize).sum();
+            self.of(command.session).commands.insert(command.number, changes);
         }
     }
 

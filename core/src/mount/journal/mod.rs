@@ -6,7 +6,7 @@
 //! ```text
 //!   applied | sent, without a reply | due: waits for its slice, or for the window | gathering
 //! ```
-//! A write that continues the last entry is merged into it. Nothing else is merged, and nothing is reordered.
+//! Only writes with no other change between them are merged: see [`run`].
 //!
 //! Invariants:
 //! * the state has a prefix of the mount's changes. So names never get ahead of bytes, whenever the mount dies;
@@ -14,18 +14,20 @@
 
 mod changed;
 mod pace;
+mod run;
 mod uploads;
 
 use super::call::CallId;
 use super::io::{Output, SliceFault};
 use super::under_way::JOURNAL;
-use crate::limits::{INLINE_WRITE_MAX, REPLAYED_WRITE_MAX, SESSION_WINDOW, SESSION_WINDOW_BYTES};
+use crate::limits::{INLINE_WRITE_MAX, SESSION_WINDOW, SESSION_WINDOW_BYTES};
 use crate::meta::Op;
-use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
+use crate::meta::ops::{Replay, ReplayWrites, WriteData};
 use crate::types::{Cred, Ino, NodeId, SliceId};
 use bytes::Bytes;
 use changed::{Changed, Written};
 use pace::Pace;
+use run::{Open, Run};
 use std::collections::{BTreeSet, VecDeque};
 use uploads::{Upload, Uploads};
 
@@ -37,8 +39,10 @@ const FOR_AN_UPLOAD_IN_TURN: usize = SESSION_WINDOW / 4;
 #[derive(Default)]
 pub(super) struct Journal {
     unsent: VecDeque<Entry>,
-    /// The write at the end, while more may be merged into it.
-    open: Option<Open>,
+    /// The writes after all those entries.
+    run: Run,
+    /// Whether the nodes know joint writes.
+    pub(super) may_join: bool,
     uploads: Uploads,
     sent: VecDeque<Sent>,
     /// The positions of the last entry, the last one that no program waits for, the last due and the last applied one.
@@ -64,13 +68,8 @@ pub(super) struct Entry {
     pub(super) op: Op,
     position: u64,
     load: Load,
-    lacks_slice: bool,
-}
-
-struct Open {
-    ino: Ino,
-    end: u64,
-    pieces: Vec<Bytes>,
+    /// The number of the entry's slices that are not stored yet.
+    lacks: usize,
 }
 
 struct Sent {
@@ -90,10 +89,9 @@ struct Load {
 }
 
 impl Entry {
-    fn set_data(&mut self, data: WriteData) {
-        if let Op::Replay(replay) = &mut self.op
-            && let Op::Write(write) = &mut *replay.op
-        {
+    fn set_data(&mut self, file: Ino, data: WriteData) {
+        let mut ops = self.op.replays_mut().iter_mut().map(|replay| &mut *replay.op);
+        if let Some(Op::Write(write)) = ops.find(|op| op.changes_bytes_of() == Some(file)) {
             write.data = data;
         }
     }
@@ -102,12 +100,12 @@ impl Entry {
 /// Entering.
 impl Journal {
     pub(super) fn is_full(&self) -> bool {
-        self.pace.is_full(self.unsent.len() + self.sent.len() + self.surcharge(), self.bytes)
+        self.pace.is_full(self.run.count() + self.unsent.len() + self.sent.len() + self.surcharge(), self.bytes)
     }
 
     /// Returns the number of further commands that the slow ones count as.
     fn surcharge(&self) -> usize {
-        let in_turn = if self.uploads_in_turn { self.uploads.count() } else { 0 };
+        let in_turn = if self.uploads_in_turn { self.uploads.count() + self.run.count_long() } else { 0 };
         self.extra + in_turn * FOR_AN_UPLOAD_IN_TURN
     }
 
@@ -119,64 +117,62 @@ impl Journal {
 
     /// Adds a change of these objects that the mount has made ahead.
     pub(super) fn record(&mut self, cred: Cred, replay: Replay, inos: impl Iterator<Item = Ino>, now: u64) {
-        if let Op::Write(Write { ino, at: WriteAt::Offset(offset), data: WriteData::Inline(ref data), .. }) = *replay.op
-        {
-            self.bytes += data.len();
-            if self.merge(&cred, &replay, data).is_none() {
-                let (bytes, open) =
-                    (data.len(), Open { ino, end: offset + data.len() as u64, pieces: vec![data.clone()] });
-                self.append(JOURNAL, cred, replay.into(), Load { bytes, extra: 0, since: now });
-                self.open = Some(open);
+        let is_write = match Open::new(cred, replay, self.last + 1, now) {
+            Ok(write) => {
+                if !self.run.takes(&write, self.may_join) {
+                    self.close_run();
+                }
+                self.bytes += write.len();
+                self.last = self.run.add(write);
+                self.last_own = self.last;
+                true
             }
-        } else {
-            let (bytes, extra) = match &*replay.op {
-                Op::SetXattr(set) => (set.value.len(), 0),
-                other => (0, other.weight() / COMMAND_WEIGHT),
-            };
-            self.bytes += bytes;
-            self.extra += extra;
-            self.append(JOURNAL, cred, replay.into(), Load { bytes, extra, since: now });
-        }
-        let is_write = self.open.is_some();
+            Err((cred, replay)) => {
+                let (bytes, extra) = match &*replay.op {
+                    Op::SetXattr(set) => (set.value.len(), 0),
+                    other => (0, other.weight() / COMMAND_WEIGHT),
+                };
+                self.bytes += bytes;
+                self.extra += extra;
+                self.append(JOURNAL, cred, replay.into(), Load { bytes, extra, since: now });
+                false
+            }
+        };
         inos.for_each(|ino| self.changed.note(ino, self.last, is_write));
     }
 
     fn append(&mut self, call: CallId, cred: Cred, op: Op, load: Load) {
-        self.close_write();
+        self.close_run();
         self.last += 1;
         if call == JOURNAL {
             self.last_own = self.last;
         }
-        self.unsent.push_back(Entry { call, cred, op, position: self.last, load, lacks_slice: false });
+        self.unsent.push_back(Entry { call, cred, op, position: self.last, load, lacks: 0 });
     }
 
-    fn merge(&mut self, cred: &Cred, next: &Replay, data: &Bytes) -> Option<()> {
-        let (open, last) = (self.open.as_mut()?, self.unsent.back_mut()?);
-        let Op::Replay(first) = &mut last.op else { return None };
-        let (Op::Write(a), Op::Write(b)) = (&*first.op, &*next.op) else { return None };
-        let continues = (a.ino, a.kill_suid, WriteAt::Offset(open.end), &last.cred) == (b.ino, b.kill_suid, b.at, cred);
-        // The file's ctime is the latest of all stamps, and the nodes get only the last one.
-        let is_later = next.stamp >= first.stamp;
-        (continues && is_later && last.load.bytes + data.len() <= REPLAYED_WRITE_MAX).then(|| {
-            (first.stamp, first.outcome, first.merged) = (next.stamp, next.outcome, first.merged + 1);
-            last.load.bytes += data.len();
-            open.end += data.len() as u64;
-            open.pieces.push(data.clone());
-        })
+    fn close_run(&mut self) {
+        self.run.close().into_iter().for_each(|writes| self.enter_writes(writes));
     }
 
-    /// Ends the merging into the last write, and has its data stored if it is long.
-    fn close_write(&mut self) {
-        let (Some(open), Some(last)) = (self.open.take(), self.unsent.back_mut()) else { return };
-        let data = if let [one] = &open.pieces[..] { one.clone() } else { open.pieces.concat().into() };
-        let (position, ino) = (last.position, open.ino);
-        self.changed.keep(Written { position, ino, offset: open.end - data.len() as u64, data: data.clone() });
-        if data.len() > INLINE_WRITE_MAX {
-            self.uploads.add(Upload { position, file: ino, data });
-            last.lacks_slice = true;
-        } else {
-            last.set_data(WriteData::Inline(data));
+    /// Makes one entry of these writes, and has the data of the long ones stored.
+    fn enter_writes(&mut self, writes: Vec<Open>) {
+        let Some(Open { cred, since, .. }) = writes.first() else { return };
+        let (cred, load) = (cred.clone(), Load { bytes: writes.iter().map(Open::len).sum(), extra: 0, since: *since });
+        let position = writes.iter().map(|write| write.position).max().unwrap_or(self.last);
+        let (mut replays, mut lacks) = (Vec::new(), 0);
+        for mut write in writes {
+            let (ino, data) = (write.ino, write.data());
+            self.changed.keep(Written { position, ino, offset: write.offset, data: data.clone() });
+            if data.len() > INLINE_WRITE_MAX {
+                self.uploads.add(Upload { position, file: ino, data });
+                lacks += 1;
+            } else if let Op::Write(short) = &mut *write.replay.op {
+                short.data = WriteData::Inline(data);
+            }
+            replays.push(write.replay);
         }
+        let op = if replays.len() == 1 { replays.remove(0).into() } else { ReplayWrites { writes: replays }.into() };
+        self.unsent.push_back(Entry { call: JOURNAL, cred, op, position, load, lacks });
     }
 }
 
@@ -188,7 +184,7 @@ impl Journal {
 
     /// Makes everything due.
     pub(super) fn flush(&mut self) {
-        self.close_write();
+        self.close_run();
         self.due = self.last;
     }
 
@@ -206,22 +202,22 @@ impl Journal {
     }
 
     pub(super) fn uploaded(&mut self, id: SliceId, outcome: Result<Vec<NodeId>, SliceFault>, now: u64) {
-        if let Some((position, data)) = self.uploads.ended(id, outcome, now)
+        if let Some((position, file, data)) = self.uploads.ended(id, outcome, now)
             && let Ok(at) = self.unsent.binary_search_by_key(&position, |entry| entry.position)
         {
-            self.unsent[at].set_data(data);
-            self.unsent[at].lacks_slice = false;
+            self.unsent[at].set_data(file, data);
+            self.unsent[at].lacks -= 1;
         }
     }
 
     /// Takes the next command to send, if the window has room for its weight.
     pub(super) fn next(&mut self, has_room: impl FnOnce(usize) -> bool) -> Option<Entry> {
-        let next = self.unsent.front().filter(|next| next.position <= self.due && !next.lacks_slice)?;
+        let next = self.unsent.front().filter(|next| next.position <= self.due && next.lacks == 0)?;
         if has_room(next.op.weight() + next.cred.weight()) { self.unsent.pop_front() } else { None }
     }
 
     pub(super) fn sends(&mut self, &Entry { position, load, ref op, .. }: &Entry, number: u64) {
-        self.sent.push_back(Sent { number, position, load, is_timed: matches!(op, Op::Replay(_)) });
+        self.sent.push_back(Sent { number, position, load, is_timed: op.is_replay() });
     }
 
     pub(super) fn replied(&mut self, number: u64, now: u64) {
@@ -241,13 +237,7 @@ impl Journal {
 impl Journal {
     /// Returns the unapplied writes to a file since its last other change, each with its offset, the newest first.
     pub(super) fn writes_to(&self, ino: Ino) -> impl Iterator<Item = (u64, &Bytes)> {
-        let open = self.open.iter().filter(move |open| open.ino == ino).flat_map(|open| {
-            open.pieces.iter().rev().scan(open.end, |offset, piece| {
-                *offset -= piece.len() as u64;
-                Some((*offset, piece))
-            })
-        });
-        open.chain(self.changed.writes_to(ino))
+        self.run.writes_to(ino).chain(self.changed.writes_to(ino))
     }
 
     /// Whether the state lacks writes to a file, and none of its other changes.

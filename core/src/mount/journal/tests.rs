@@ -1,9 +1,13 @@
 use super::pace::{PAUSE_MIN_US, ROOM_FIRST};
 use super::*;
-use crate::limits::{JOURNAL_COMMANDS_MAX, XATTR_VALUE_MAX};
-use crate::meta::ops::{CopyRange, Reserve, SetAttr, SetXattr, XattrHow};
+use crate::limits::{
+    JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX, XATTR_VALUE_MAX,
+};
+use crate::meta::ops::{CopyRange, Reserve, SetAttr, SetXattr, Write, WriteAt, XattrHow};
 use crate::meta::testing::SET_NOTHING;
 use crate::types::{SessionId, Stamp, XattrName};
+use proptest::prelude::*;
+use std::collections::BTreeMap;
 
 const SLICE: SliceId = SliceId { session: SessionId(1), number: 1 };
 
@@ -109,7 +113,7 @@ fn the_journal_takes_few_changes_of_the_slow_kinds() {
         ((2..).take_while(|file| (!journal.is_full()).then(|| change(&mut journal, *file)).is_some()).count(), journal)
     };
     let photo = |journal: &mut Journal, file| write(journal, file, 0, 100_000);
-    assert_eq!([false, true].map(|in_turn| room_for(in_turn, &photo).0), [84, 17]);
+    assert_eq!([false, true].map(|in_turn| room_for(in_turn, &photo).0), [84, 16]);
     let (truncations, mut journal) = room_for(false, &|journal, file| {
         record(journal, Ino(file), SetAttr { ino: Ino(file), size: Some(0), ..SET_NOTHING })
     });
@@ -151,4 +155,138 @@ fn copies_make_no_more_room_for_bytes() {
     send(&mut journal, 0);
     journal.replied(1, 0);
     assert_eq!([ROOM_FIRST - 1, ROOM_FIRST].map(|bytes| journal.pace.is_full(0, bytes)), [false, true]);
+}
+
+fn joining() -> Journal {
+    Journal { may_join: true, ..Journal::default() }
+}
+
+/// Stores all slices, and returns all commands. A write's data is back in its place, as if no node had taken it.
+fn drain(journal: &mut Journal) -> Vec<Entry> {
+    let (mut numbers, mut entries) = (1.., Vec::new());
+    journal.flush();
+    while !journal.unsent.is_empty() {
+        let mut puts = Vec::new();
+        journal.upload(false, || SliceId { number: numbers.next().unwrap(), ..SLICE }, 0, &mut puts);
+        for put in puts {
+            let Output::Put { id, .. } = put else { panic!("{put:?}") };
+            journal.uploaded(id, Err(SliceFault::Full), 0);
+        }
+        entries.extend(std::iter::from_fn(|| journal.next(|_| true)));
+    }
+    entries
+}
+
+/// Writes pieces of this length to so many files in turns. Returns the lengths of the writes in each command.
+fn in_turns(files: u64, rounds: u64, len: usize) -> Vec<Vec<usize>> {
+    let mut journal = joining();
+    (0..rounds).for_each(|round| (0..files).for_each(|file| write(&mut journal, 2 + file, round * len as u64, len)));
+    let len = |part: &Op| if let Op::Write(write) = part { write.data.size() as usize } else { 0 };
+    drain(&mut journal).iter().map(|entry| entry.op.parts().map(len).collect()).collect()
+}
+
+#[test]
+fn writes_to_several_files_in_turns_become_one_command() {
+    assert_eq!(in_turns(3, 10, 7), [[70; 3]]);
+    assert_eq!(in_turns(3, 1, 7), [[7]; 3], "no write has overtaken another");
+}
+
+#[test]
+fn joint_writes_keep_their_bounds() {
+    const PIECE: usize = 128 << 10;
+    assert_eq!(in_turns(2, 16, PIECE), [[REPLAYED_WRITE_MAX; 2]; 2]);
+    assert_eq!(in_turns(8, 8, PIECE), [[JOINT_WRITES_BYTES_MAX / 8; 8]; 2]);
+    assert_eq!(in_turns(JOINT_WRITES_MAX as u64, 2, 1), [[2; JOINT_WRITES_MAX]]);
+    assert_eq!(in_turns(JOINT_WRITES_MAX as u64 + 1, 2, 1), [[1]; 2 * JOINT_WRITES_MAX + 2]);
+    assert_eq!(in_turns(4, 2, 32 << 10), [[64 << 10; 4]]);
+    assert_eq!(in_turns(5, 2, 32 << 10), [[32 << 10]; 10], "the message would be too long for a slow link");
+}
+
+#[test]
+fn joint_writes_wait_for_all_their_slices_which_are_stored_at_once() {
+    let (mut journal, mut numbers, mut puts) = (joining(), 1.., Vec::new());
+    for (ino, offset) in [(2, 0), (3, 0), (2, 50_000), (3, 50_000)] {
+        write(&mut journal, ino, offset, 50_000);
+    }
+    journal.flush();
+    journal.upload(true, || SliceId { number: numbers.next().unwrap(), ..SLICE }, 0, &mut puts);
+    for number in [2, 1] {
+        assert!(journal.next(|_| true).is_none());
+        journal.uploaded(SliceId { number, ..SLICE }, Ok(vec![NodeId(1)]), 0);
+    }
+    let slice = |part: &Op| match part {
+        Op::Write(Write { ino, data: WriteData::Slice(slice), .. }) => (ino.0, slice.id.number),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(Vec::from_iter(journal.next(|_| true).unwrap().op.parts().map(slice)), [(2, 1), (3, 2)]);
+}
+
+#[test]
+fn the_writes_of_two_users_are_not_joined() {
+    let mut journal = joining();
+    for (uid, offset) in [(2, 0), (3, 0), (2, 1), (3, 1)] {
+        let (ino, data) = (Ino(uid.into()), WriteData::Inline("x".into()));
+        let op = Box::new(Write { ino, at: WriteAt::Offset(offset), data, kill_suid: false }.into());
+        let replay = Replay { op, stamp: Stamp::default(), made: None, merged: 0, outcome: 0 };
+        journal.record(Cred { uid, ..Cred::ROOT }, replay, [ino].into_iter(), 0);
+    }
+    assert_eq!(Vec::from_iter(drain(&mut journal).iter().map(|entry| entry.cred.uid)), [2, 3, 2, 3]);
+}
+
+/// Each file's bytes, and the outcome of its last change.
+type Files = BTreeMap<Ino, (Vec<u8>, u64)>;
+
+fn lay(bytes: &mut Vec<u8>, offset: u64, data: &[u8]) {
+    bytes.resize(bytes.len().max(offset as usize + data.len()), 0);
+    bytes[offset as usize..][..data.len()].copy_from_slice(data);
+}
+
+fn apply(files: &mut Files, replay: &Replay) {
+    let (bytes, outcome) = files.entry(replay.op.changes_bytes_of().unwrap()).or_default();
+    *outcome = replay.outcome;
+    match &*replay.op {
+        Op::Write(Write { at: WriteAt::Offset(offset), data: WriteData::Inline(data), .. }) => {
+            lay(bytes, *offset, data)
+        }
+        _ => bytes.clear(),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+    #[test]
+    fn every_command_leaves_a_state_that_the_programs_have_had(
+        steps in prop::collection::vec((2..8u64, 0..20u8, prop_oneof![1..9usize, 20_000..40_000usize]), 1..60),
+    ) {
+        let (mut journal, mut states) = (joining(), vec![Files::new()]);
+        for (outcome, (ino, what, len)) in (1..).zip(steps) {
+            let (ino, mut files) = (Ino(ino), states.last().unwrap().clone());
+            let at = WriteAt::Offset(if what == 1 { 0 } else { files.get(&ino).map_or(0, |file| file.0.len() as u64) });
+            let write = Write { ino, at, data: WriteData::Inline(vec![outcome as u8; len].into()), kill_suid: false };
+            let op = if what == 0 { SetAttr { ino, size: Some(0), ..SET_NOTHING }.into() } else { write.into() };
+            let replay = Replay { op: Box::new(op), stamp: Stamp::default(), made: None, merged: 0, outcome };
+            apply(&mut files, &replay);
+            journal.record(Cred::ROOT, replay, [ino].into_iter(), 0);
+            if what == 2 {
+                journal.flush();
+            }
+            let mut read = Vec::new();
+            Vec::from_iter(journal.writes_to(ino)).iter().rev().for_each(|(offset, data)| lay(&mut read, *offset, data));
+            prop_assert!(read == files[&ino].0);
+            states.push(files);
+        }
+        let (mut files, mut changes) = (Files::new(), 0);
+        for entry in drain(&mut journal) {
+            for replay in entry.op.replays() {
+                apply(&mut files, replay);
+                changes += 1 + replay.merged as usize;
+            }
+            prop_assert!(files == states[changes]);
+            journal.sends(&entry, entry.position);
+            journal.replied(entry.position, 0);
+            let last = states.last().unwrap();
+            prop_assert!(last.iter().all(|(ino, file)| journal.has_changes_of(*ino) == (files.get(ino) != Some(file))));
+        }
+        prop_assert_eq!((changes + 1, journal.bytes, journal.is_applied()), (states.len(), 0, true));
+    }
 }

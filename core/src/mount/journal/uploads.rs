@@ -52,22 +52,22 @@ impl Uploads {
         }
     }
 
-    /// Takes the outcome of an attempt. Returns the position of the write and its data, if it can be sent now.
+    /// Takes the outcome of an attempt. Returns the position of the write, its file and its data, if it can be sent now.
     pub(super) fn ended(
         &mut self,
         id: SliceId,
         outcome: Result<Vec<NodeId>, SliceFault>,
         now: u64,
-    ) -> Option<(u64, WriteData)> {
-        let (Upload { position, data, .. }, due) = self.begun.get_mut(&id)?;
+    ) -> Option<(u64, Ino, WriteData)> {
+        let (Upload { position, file, data }, due) = self.begun.get_mut(&id)?;
         self.failing_since = self.failing_since.or(Some(now)).filter(|_| outcome.is_err());
         let ready = match outcome {
-            Ok(nodes) => (*position, WriteData::Slice(SliceRef { id, len: data.len() as u32, nodes })),
+            Ok(nodes) => (*position, *file, WriteData::Slice(SliceRef { id, len: data.len() as u32, nodes })),
             Err(SliceFault::Unreachable) if self.failing_since.is_some_and(|since| now < since + PATIENCE_US) => {
                 *due = Some(now + AGAIN_US);
                 return None;
             }
-            Err(_) => (*position, WriteData::Inline(data.clone())),
+            Err(_) => (*position, *file, WriteData::Inline(data.clone())),
         };
         self.begun.remove(&id);
         Some(ready)
