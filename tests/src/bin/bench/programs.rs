@@ -53,6 +53,7 @@ pub(crate) const READING: Script = &[
     ("dd, writing", "dd $LARGE of=large"),
     ("dd, reading", "dd if=$OTHER/large bs=1M status=none"),
     ("dd from local disk", "set $INPUT/tmp.*; dd if=$1 bs=1M status=none"),
+    ("4 dd at once, 64 KiB", "for i in 1 2 3 4; do dd $QUARTER of=part$i & done; wait"),
 ];
 
 /// The other mount walks through 20 N files again and again: in directories of 500, and then in a single one.
@@ -200,7 +201,8 @@ impl Programs {
         let paths =
             [("INPUT", self.input.path()), ("HOME", self.input.path()), ("OTHER", &std::path::absolute(other)?)];
         let large = format!("if=/dev/zero bs=1M count={} conv=fsync status=none", self.sizes.bytes >> 20);
-        let sizes = [("N", self.sizes.n.to_string()), ("LARGE", large)];
+        let quarter = format!("if=/dev/zero bs=64k count={} conv=fsync status=none", self.sizes.bytes >> 18);
+        let sizes = [("N", self.sizes.n.to_string()), ("LARGE", large), ("QUARTER", quarter)];
         let status = Command::new("sh")
             .args(["-ec", &format!("{}{line}", self.definitions)])
             .current_dir(dir)

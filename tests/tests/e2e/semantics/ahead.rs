@@ -94,6 +94,45 @@ fn commits_during(mount: &Mount, script: &str) -> u64 {
     mount.received("replies") - before
 }
 
+pub(super) fn cluster_with_metrics() -> Cluster {
+    Cluster::start_told(&[(); 3].map(|()| folder("node")), &["--metrics", "127.0.0.1:0"])
+}
+
+/// Returns the number of commands with joint writes that the first node has applied.
+pub(super) fn count_joint_writes(cluster: &Cluster) -> u64 {
+    let page = cluster.metrics(1);
+    page.lines()
+        .filter(|line| line.contains("ReplayWrites"))
+        .filter_map(|line| line.rsplit(' ').next()?.parse().ok())
+        .max()
+        .unwrap_or(0)
+}
+
+#[test]
+fn writes_to_several_files_in_turns_are_merged() {
+    let cluster = cluster_with_metrics();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut files = [100, 10_000, 50_000, 131_072].map(|len: usize| {
+        let (name, file) = (len.to_string(), held_file(&cluster, &a, &len.to_string(), OFlags::empty()));
+        (fs::read(a.path(&name)).unwrap(), name, file, len)
+    });
+    // On a busy machine a lease may run out, and then each change waits.
+    eventually("the nodes have applied joint writes", PATIENCE, || {
+        for round in 0..100 {
+            for (bytes, _, file, len) in &mut files {
+                let piece = vec![round; *len];
+                file.write_all(&piece).unwrap();
+                bytes.extend(piece);
+            }
+        }
+        (count_joint_writes(&cluster) > 0).then_some(())
+    });
+    for mount in [&a, &b] {
+        assert!(files.iter().all(|(bytes, name, ..)| fs::read(mount.path(name)).unwrap() == *bytes));
+    }
+    cluster.assert_sound();
+}
+
 /// Assemblers and linkers leave holes, and `tmpfile` removes its file before the first write.
 #[test]
 fn files_with_holes_or_without_a_name_are_written_ahead() {

@@ -1,6 +1,6 @@
 //! Mounts that work ahead and end, fail or lose their nodes: a loss is rare, small and loud.
 
-use super::ahead::{PATIENCE, held_file, mount, signal_all};
+use super::ahead::{PATIENCE, cluster_with_metrics, count_joint_writes, held_file, mount, signal_all};
 use baton_tests::harness::{
     Cluster, Dice, Mount, Net, Process, SmallDisk, baton, catch, eventually, folder, go_first, is_root,
     number_from_env, ran_alone, sh, sized,
@@ -276,18 +276,19 @@ fn a_holder_that_is_cut_off_for_two_seconds_loses_nothing() {
 /// Another program leaves a part of the reserve, or takes every block.
 #[test]
 fn disks_that_are_suddenly_full_lose_no_accepted_write() {
-    for left_mib in [200, 0] {
+    for (left_mib, names) in [(200, &["a"][..]), (200, &["a", "b", "c", "d"]), (0, &["a"])] {
         let Some(disk) = SmallDisk::new(3_300) else { return };
         let cluster = Cluster::start_in(&["1", "2", "3"].map(|node| disk.path().join(node)));
         let a = mount(&cluster.addresses(), "fsync,soft,timeout=60");
-        let mut file = held_file(&cluster, &a, "file", OFlags::empty());
-        let mut accepted = file.metadata().unwrap().len() as usize;
+        let files = Vec::from_iter(names.iter().map(|name| held_file(&cluster, &a, name, OFlags::empty())));
+        let mut accepted: usize = files.iter().map(|file| file.metadata().unwrap().len() as usize).sum();
         disk.shrink_to(left_mib);
-        let refusal = std::iter::repeat_with(|| file.write(&[b'x'; 500_000]))
-            .find_map(|outcome| outcome.map(|len| accepted += len).err());
+        let refusal =
+            files.iter().cycle().find_map(|mut file| file.write(&[b'x'; 500_000]).map(|len| accepted += len).err());
         assert_eq!(refusal.unwrap().kind(), io::ErrorKind::StorageFull);
-        file.sync_all().unwrap();
-        assert_eq!(fs::read(cluster.mount().path("file")).unwrap().len(), accepted);
+        files.iter().for_each(|file| file.sync_all().unwrap());
+        let b = cluster.mount();
+        assert_eq!(names.iter().map(|name| fs::read(b.path(name)).unwrap().len()).sum::<usize>(), accepted);
     }
 }
 
@@ -337,6 +338,30 @@ fn a_killed_mount_leaves_a_prefix_of_its_changes_with_all_that_were_synced() {
             "round {round}: {} bytes after {logged}",
             found.len()
         );
+    }
+    cluster.assert_sound();
+}
+
+/// `BATON_MOUNT_KILLS=200` kills more mounts.
+#[test]
+fn a_killed_mount_leaves_files_that_were_written_in_turns_in_step() {
+    // The first file's bytes need no slice, and so could be sent first.
+    const PIECES: [usize; 3] = [10, 30_000, 70_000];
+    let (cluster, mut dice) = (cluster_with_metrics(), Dice::new(2));
+    let b = cluster.mount();
+    for round in 0..number_from_env("BATON_MOUNT_KILLS", sized(2, 5)) {
+        let (mut a, before) = (mount(&cluster.addresses(), "fsync"), count_joint_writes(&cluster));
+        let dir = a.folder(&round.to_string());
+        let files = PIECES.map(|len| (File::create(dir.join(len.to_string())).unwrap(), vec![1; len]));
+        std::thread::scope(|scope| {
+            let mut turns = files.iter().cycle().take(10_000);
+            scope.spawn(move || turns.try_for_each(|(file, piece)| (&mut &*file).write_all(piece)));
+            catch("joint writes", PATIENCE, || (count_joint_writes(&cluster) > before).then_some(()));
+            std::thread::sleep(dice.ms(0, 50));
+            a.process().kill();
+        });
+        let turns = PIECES.map(|len| fs::metadata(b.path(&format!("{round}/{len}"))).unwrap().len() / len as u64);
+        assert!(turns.is_sorted_by(|one, next| one >= next) && turns[0] <= turns[2] + 1, "round {round}: {turns:?}");
     }
     cluster.assert_sound();
 }
