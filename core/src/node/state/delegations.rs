@@ -1,7 +1,7 @@
 //! Holds commands to the [delegations](crate::meta::delegation) in the state.
 
 use super::{Effect, Refusal, State};
-use crate::limits::SESSION_WINDOW_BYTES;
+use crate::limits::{COVERS_MAX, SESSION_WINDOW_BYTES};
 use crate::meta::ops::Settle;
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
@@ -103,10 +103,12 @@ impl State {
     /// many covers, but a replay has to succeed at once.
     pub(super) fn step_before(&self, item: &Item) -> Option<Op> {
         let Item::Command { command, .. } = item else { return None };
-        let files = command.op.replays().iter().filter_map(|replay| replay.op.changes_bytes_of());
+        let replays = command.op.replays();
+        let files = replays.iter().filter_map(|replay| replay.op.changes_bytes_of());
         files.filter(|ino| self.holder(*ino) == Some(command.session)).find_map(|ino| {
             let Ok(Some(Value::Inode(inode))) = self.read().get(&Key::Inode(ino)) else { return None };
-            is_crowded(&inode).then(|| Settle { ino }.into())
+            // A write reads all covers of its file, so joint writes share their bound.
+            (is_crowded(&inode) || inode.covers as usize * replays.len() > COVERS_MAX).then(|| Settle { ino }.into())
         })
     }
 

@@ -152,7 +152,10 @@ impl State {
         load: &mut Load,
     ) -> Result<(), Stop> {
         // A foreign slice in one's own file would give its bytes away.
-        let is_foreign = |part: &Op| matches!(part, Op::Write(Write { data: WriteData::Slice(slice), .. }) if slice.id.session != session);
+        let is_foreign = |part: &Op| match part {
+            Op::Write(Write { data: WriteData::Slice(slice), .. }) => slice.id.session != session,
+            _ => false,
+        };
         if op.parts().any(is_foreign) && self.knows_guests() {
             return Err(Errno::EPERM.into());
         }

@@ -129,7 +129,7 @@ fn joint(state: &State, offset: u64) -> ReplayWrites {
 }
 
 #[test]
-fn joint_writes_succeed_on_files_with_too_many_covers() {
+fn joint_writes_succeed_and_share_the_bound_on_covers() {
     let mut state = two_delegated();
     // Each write of the second pass lies over two extents.
     for page in (0..400).step_by(2).chain((1..400).step_by(4)) {
@@ -137,9 +137,9 @@ fn joint_writes_succeed_on_files_with_too_many_covers() {
         assert!(state.knows(&writes.clone().into()) && !delegated().knows(&writes.clone().into()));
         assert_eq!(act(&mut state, HOLDER, writes), Some(Reply::Done(Answer::Done)));
     }
-    assert!(
-        [FILE, SECOND].map(|ino| inode(&state, ino)).iter().all(|file| file.size == 400 * 4_096 && is_crowded(file))
-    );
+    for file in [FILE, SECOND].map(|ino| inode(&state, ino)) {
+        assert_eq!((file.size, file.covers as usize), (400 * 4_096, COVERS_MAX / 2 + 1));
+    }
     assert_eq!(state.written, 600 * 8_192);
 }
 
