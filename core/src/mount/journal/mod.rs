@@ -6,7 +6,7 @@
 //! ```text
 //!   applied | sent, without a reply | due: waits for its slice, or for the window | gathering
 //! ```
-//! Only writes with no other change between them are merged: see [`run`].
+//! Only writes with no other change between them are merged: see [`tail`].
 //!
 //! Invariants:
 //! * the state has a prefix of the mount's changes. So names never get ahead of bytes, whenever the mount dies;
@@ -14,7 +14,7 @@
 
 mod changed;
 mod pace;
-mod run;
+mod tail;
 mod uploads;
 
 use super::call::CallId;
@@ -27,8 +27,8 @@ use crate::types::{Cred, Ino, NodeId, SliceId};
 use bytes::Bytes;
 use changed::{Changed, Written};
 use pace::Pace;
-use run::{Open, Run};
 use std::collections::{BTreeSet, VecDeque};
+use tail::{Open, Tail};
 use uploads::{Upload, Uploads};
 
 /// The weight that takes the place of one command in the window.
@@ -40,7 +40,7 @@ const FOR_AN_UPLOAD_IN_TURN: usize = SESSION_WINDOW / 4;
 pub(super) struct Journal {
     unsent: VecDeque<Entry>,
     /// The writes after all those entries.
-    run: Run,
+    tail: Tail,
     /// Whether the nodes know joint writes.
     pub(super) may_join: bool,
     uploads: Uploads,
@@ -68,8 +68,7 @@ pub(super) struct Entry {
     pub(super) op: Op,
     position: u64,
     load: Load,
-    /// The number of the entry's slices that are not stored yet.
-    lacks: usize,
+    missing_slices: usize,
 }
 
 struct Sent {
@@ -100,12 +99,12 @@ impl Entry {
 /// Entering.
 impl Journal {
     pub(super) fn is_full(&self) -> bool {
-        self.pace.is_full(self.run.count() + self.unsent.len() + self.sent.len() + self.surcharge(), self.bytes)
+        self.pace.is_full(self.tail.count() + self.unsent.len() + self.sent.len() + self.surcharge(), self.bytes)
     }
 
     /// Returns the number of further commands that the slow ones count as.
     fn surcharge(&self) -> usize {
-        let in_turn = if self.uploads_in_turn { self.uploads.count() + self.run.count_long() } else { 0 };
+        let in_turn = if self.uploads_in_turn { self.uploads.count() + self.tail.count_long() } else { 0 };
         self.extra + in_turn * FOR_AN_UPLOAD_IN_TURN
     }
 
@@ -117,41 +116,38 @@ impl Journal {
 
     /// Adds a change of these objects that the mount has made ahead.
     pub(super) fn record(&mut self, cred: Cred, replay: Replay, inos: impl Iterator<Item = Ino>, now: u64) {
-        let is_write = match Open::new(cred, replay, self.last + 1, now) {
-            Ok(write) => {
-                if !self.run.takes(&write, self.may_join) {
-                    self.close_run();
-                }
-                self.bytes += write.len();
-                self.last = self.run.add(write);
-                self.last_own = self.last;
-                true
+        let write = Open::new(&cred, &replay, self.last + 1, now);
+        let is_write = write.is_some();
+        if let Some(write) = write {
+            if !self.tail.takes(&write, if self.may_join { self.pace.joint_bytes_max() } else { 0 }) {
+                self.close_tail();
             }
-            Err((cred, replay)) => {
-                let (bytes, extra) = match &*replay.op {
-                    Op::SetXattr(set) => (set.value.len(), 0),
-                    other => (0, other.weight() / COMMAND_WEIGHT),
-                };
-                self.bytes += bytes;
-                self.extra += extra;
-                self.append(JOURNAL, cred, replay.into(), Load { bytes, extra, since: now });
-                false
-            }
-        };
+            self.bytes += write.len();
+            self.last = self.tail.add(write);
+            self.last_own = self.last;
+        } else {
+            let (bytes, extra) = match &*replay.op {
+                Op::SetXattr(set) => (set.value.len(), 0),
+                other => (0, other.weight() / COMMAND_WEIGHT),
+            };
+            self.bytes += bytes;
+            self.extra += extra;
+            self.append(JOURNAL, cred, replay.into(), Load { bytes, extra, since: now });
+        }
         inos.for_each(|ino| self.changed.note(ino, self.last, is_write));
     }
 
     fn append(&mut self, call: CallId, cred: Cred, op: Op, load: Load) {
-        self.close_run();
+        self.close_tail();
         self.last += 1;
         if call == JOURNAL {
             self.last_own = self.last;
         }
-        self.unsent.push_back(Entry { call, cred, op, position: self.last, load, lacks: 0 });
+        self.unsent.push_back(Entry { call, cred, op, position: self.last, load, missing_slices: 0 });
     }
 
-    fn close_run(&mut self) {
-        self.run.close().into_iter().for_each(|writes| self.enter_writes(writes));
+    fn close_tail(&mut self) {
+        self.tail.close().into_iter().for_each(|writes| self.enter_writes(writes));
     }
 
     /// Makes one entry of these writes, and has the data of the long ones stored.
@@ -159,20 +155,20 @@ impl Journal {
         let Some(Open { cred, since, .. }) = writes.first() else { return };
         let (cred, load) = (cred.clone(), Load { bytes: writes.iter().map(Open::len).sum(), extra: 0, since: *since });
         let position = writes.iter().map(|write| write.position).max().unwrap_or(self.last);
-        let (mut replays, mut lacks) = (Vec::new(), 0);
+        let (mut replays, mut missing_slices) = (Vec::new(), 0);
         for mut write in writes {
             let (ino, data) = (write.ino, write.data());
             self.changed.keep(Written { position, ino, offset: write.offset, data: data.clone() });
             if data.len() > INLINE_WRITE_MAX {
                 self.uploads.add(Upload { position, file: ino, data });
-                lacks += 1;
+                missing_slices += 1;
             } else if let Op::Write(short) = &mut *write.replay.op {
                 short.data = WriteData::Inline(data);
             }
             replays.push(write.replay);
         }
         let op = if replays.len() == 1 { replays.remove(0).into() } else { ReplayWrites { writes: replays }.into() };
-        self.unsent.push_back(Entry { call: JOURNAL, cred, op, position, load, lacks });
+        self.unsent.push_back(Entry { call: JOURNAL, cred, op, position, load, missing_slices });
     }
 }
 
@@ -184,7 +180,7 @@ impl Journal {
 
     /// Makes everything due.
     pub(super) fn flush(&mut self) {
-        self.close_run();
+        self.close_tail();
         self.due = self.last;
     }
 
@@ -206,13 +202,13 @@ impl Journal {
             && let Ok(at) = self.unsent.binary_search_by_key(&position, |entry| entry.position)
         {
             self.unsent[at].set_data(file, data);
-            self.unsent[at].lacks -= 1;
+            self.unsent[at].missing_slices -= 1;
         }
     }
 
     /// Takes the next command to send, if the window has room for its weight.
     pub(super) fn next(&mut self, has_room: impl FnOnce(usize) -> bool) -> Option<Entry> {
-        let next = self.unsent.front().filter(|next| next.position <= self.due && next.lacks == 0)?;
+        let next = self.unsent.front().filter(|next| next.position <= self.due && next.missing_slices == 0)?;
         if has_room(next.op.weight() + next.cred.weight()) { self.unsent.pop_front() } else { None }
     }
 
@@ -237,7 +233,7 @@ impl Journal {
 impl Journal {
     /// Returns the unapplied writes to a file since its last other change, each with its offset, the newest first.
     pub(super) fn writes_to(&self, ino: Ino) -> impl Iterator<Item = (u64, &Bytes)> {
-        self.run.writes_to(ino).chain(self.changed.writes_to(ino))
+        self.tail.writes_to(ino).chain(self.changed.writes_to(ino))
     }
 
     /// Whether the state lacks writes to a file, and none of its other changes.

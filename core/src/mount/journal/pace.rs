@@ -6,7 +6,9 @@
 //! Every later command waits for the whole journal, and so does every recall. So the room for commands and bytes follows
 //! the speed of the link and the nodes: it grows with those that were applied in time, and shrinks with the others.
 
-use crate::limits::{JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX, SESSION_WINDOW};
+use crate::limits::{
+    JOINT_WRITES_BYTES_MAX, JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX, SESSION_WINDOW,
+};
 
 pub(super) const PAUSE_MIN_US: u64 = 10_000;
 const PAUSE_MAX_US: u64 = 80_000;
@@ -39,6 +41,12 @@ impl Pace {
     /// Whether a journal of this size takes no more changes.
     pub(super) fn is_full(&self, commands: usize, bytes: usize) -> bool {
         commands >= self.commands_max || bytes >= self.bytes_max
+    }
+
+    /// Returns the most bytes of joint writes. They are one message if no node takes slices, and the mount gives no other
+    /// sign of life while the link carries that.
+    pub(super) fn joint_bytes_max(&self) -> usize {
+        (self.bytes_max / BATCHES).clamp(REPLAYED_WRITE_MAX, JOINT_WRITES_BYTES_MAX)
     }
 
     /// Notes that a change with so many bytes was applied this long after the program's call.

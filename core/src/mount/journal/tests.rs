@@ -1,7 +1,8 @@
 use super::pace::{PAUSE_MIN_US, ROOM_FIRST};
 use super::*;
 use crate::limits::{
-    JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX, XATTR_VALUE_MAX,
+    JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX,
+    XATTR_VALUE_MAX,
 };
 use crate::meta::ops::{CopyRange, Reserve, SetAttr, SetXattr, Write, WriteAt, XattrHow};
 use crate::meta::testing::SET_NOTHING;
@@ -157,8 +158,11 @@ fn copies_make_no_more_room_for_bytes() {
     assert_eq!([ROOM_FIRST - 1, ROOM_FIRST].map(|bytes| journal.pace.is_full(0, bytes)), [false, true]);
 }
 
+/// Returns a journal that joins writes, on a link that has proven fast.
 fn joining() -> Journal {
-    Journal { may_join: true, ..Journal::default() }
+    let mut journal = Journal { may_join: true, ..Journal::default() };
+    journal.pace.applied(JOURNAL_BYTES_MAX, 0);
+    journal
 }
 
 /// Stores all slices, and returns all commands. A write's data is back in its place, as if no node had taken it.
@@ -200,6 +204,13 @@ fn joint_writes_keep_their_bounds() {
     assert_eq!(in_turns(JOINT_WRITES_MAX as u64 + 1, 2, 1), [[1]; 2 * JOINT_WRITES_MAX + 2]);
     assert_eq!(in_turns(4, 2, 32 << 10), [[64 << 10; 4]]);
     assert_eq!(in_turns(5, 2, 32 << 10), [[32 << 10]; 10], "the message would be too long for a slow link");
+}
+
+#[test]
+fn joint_writes_are_no_longer_than_a_single_one_until_the_link_has_proven_fast() {
+    let mut journal = Journal { may_join: true, ..Journal::default() };
+    (0..16).for_each(|turn| write(&mut journal, 2 + turn % 2, turn / 2 * (128 << 10), 128 << 10));
+    assert_eq!(Vec::from_iter(drain(&mut journal).iter().map(|entry| entry.load.bytes)), [REPLAYED_WRITE_MAX; 2]);
 }
 
 #[test]
@@ -271,7 +282,9 @@ proptest! {
                 journal.flush();
             }
             let mut read = Vec::new();
-            Vec::from_iter(journal.writes_to(ino)).iter().rev().for_each(|(offset, data)| lay(&mut read, *offset, data));
+            for (offset, data) in Vec::from_iter(journal.writes_to(ino)).into_iter().rev() {
+                lay(&mut read, offset, data);
+            }
             prop_assert!(read == files[&ino].0);
             states.push(files);
         }

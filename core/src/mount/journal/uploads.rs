@@ -52,7 +52,7 @@ impl Uploads {
         }
     }
 
-    /// Takes the outcome of an attempt. Returns the position of the write, its file and its data, if it can be sent now.
+    /// Takes the outcome of an attempt. Returns the write's position, file and data, if it can be sent now.
     pub(super) fn ended(
         &mut self,
         id: SliceId,

@@ -1,7 +1,7 @@
 //! # The writes at the end of the journal, which may still be merged
 //!
 //! Long writes cost far less than many short ones, so a write that continues its file's last one is merged into it.
-//! That moves it ahead of the writes to other files in between. The whole run then becomes one command, so that the
+//! That moves it ahead of the writes to other files in between. The whole tail then becomes one command, so that the
 //! state has all of it or nothing.
 //!
 //! ```text
@@ -9,16 +9,14 @@
 //!   a1 b1 a2 b2   ->   [a1 a2, b1 b2]        one command with joint writes
 //! ```
 
-use crate::limits::{
-    COMMANDS_MESSAGE_BYTES, INLINE_WRITE_MAX, JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, REPLAYED_WRITE_MAX,
-};
+use crate::limits::{COMMANDS_MESSAGE_BYTES, INLINE_WRITE_MAX, JOINT_WRITES_MAX, REPLAYED_WRITE_MAX};
 use crate::meta::Op;
 use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
 use crate::types::{Cred, Ino};
 use bytes::Bytes;
 
 #[derive(Default)]
-pub(super) struct Run {
+pub(super) struct Tail {
     /// The writes in their order. Only neighbours are merged yet.
     writes: Vec<Open>,
     files: Vec<File>,
@@ -47,15 +45,15 @@ pub(super) struct Open {
 }
 
 impl Open {
-    /// Gives the change back if it is no write.
-    pub(super) fn new(cred: Cred, replay: Replay, position: u64, since: u64) -> Result<Open, (Cred, Replay)> {
+    /// Returns `None` if the change is no write.
+    pub(super) fn new(cred: &Cred, replay: &Replay, position: u64, since: u64) -> Option<Open> {
         let Op::Write(Write { ino, at: WriteAt::Offset(offset), data: WriteData::Inline(ref data), kill_suid }) =
             *replay.op
         else {
-            return Err((cred, replay));
+            return None;
         };
-        let (len, pieces) = (data.len(), vec![data.clone()]);
-        Ok(Open { cred, replay, ino, offset, position, since, kill_suid, len, pieces })
+        let (cred, replay, len, pieces) = (cred.clone(), replay.clone(), data.len(), vec![data.clone()]);
+        Some(Open { cred, replay, ino, offset, position, since, kill_suid, len, pieces })
     }
 
     pub(super) fn len(&self) -> usize {
@@ -83,7 +81,7 @@ impl Open {
     }
 }
 
-impl Run {
+impl Tail {
     pub(super) fn count(&self) -> usize {
         self.writes.len()
     }
@@ -93,17 +91,18 @@ impl Run {
         self.files.iter().filter(|file| file.len > INLINE_WRITE_MAX).count()
     }
 
-    /// Whether this write may be the next one. `may_join`: the nodes know joint writes.
-    pub(super) fn takes(&self, next: &Open, may_join: bool) -> bool {
+    /// Whether this write may be the next one. `joint_max`: the most bytes of writes to several files.
+    pub(super) fn takes(&self, next: &Open, joint_max: usize) -> bool {
         let fits = match self.files.iter().find(|file| file.ino == next.ino) {
             Some(file) => self.writes[file.last].is_continued_by(next) && file.len + next.len <= REPLAYED_WRITE_MAX,
-            None => may_join && self.files.len() < JOINT_WRITES_MAX,
+            None => self.files.len() < JOINT_WRITES_MAX,
         };
         let bytes = self.files.iter().map(|file| file.len).sum::<usize>() + next.len;
-        self.writes.last().is_none_or(|last| fits && last.cred == next.cred && bytes <= JOINT_WRITES_BYTES_MAX)
+        let has_room = bytes <= joint_max || self.files.iter().all(|file| file.ino == next.ino);
+        self.writes.last().is_none_or(|last| fits && has_room && last.cred == next.cred)
     }
 
-    /// Adds a write that the run [takes](Self::takes). Returns its position: that of the last write if it is merged into that.
+    /// Adds a write that the tail [takes](Self::takes). Returns its position, which merged neighbours share.
     pub(super) fn add(&mut self, mut next: Open) -> u64 {
         let (ino, len) = (next.ino, next.len);
         match self.writes.last_mut().filter(|last| last.ino == ino) {
@@ -131,9 +130,9 @@ impl Run {
         })
     }
 
-    /// Ends the run. Returns the writes of each command.
+    /// Empties the tail. Returns the writes of each command.
     pub(super) fn close(&mut self) -> Vec<Vec<Open>> {
-        let Run { writes, files } = std::mem::take(self);
+        let Tail { writes, files } = std::mem::take(self);
         // Short writes travel inside their command, and a slow link must carry that in time.
         let inline: usize = files.iter().map(|file| file.len).filter(|len| *len <= INLINE_WRITE_MAX).sum();
         if writes.len() == files.len() || inline > COMMANDS_MESSAGE_BYTES {
