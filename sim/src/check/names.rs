@@ -44,6 +44,14 @@ fn reads(record: &Record) -> bool {
 enum Object {
     Known(Ino),
     MadeBy(usize),
+    /// One of those objects, to which a link was made by its number. The call that showed the number is void.
+    Linked(Ino),
+}
+
+impl Object {
+    fn is(self, other: Object) -> bool {
+        self == other || matches!((self, other), (Object::Linked(linked), Object::Known(ino)) if linked == ino)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -60,10 +68,10 @@ impl Tree {
     fn sees(mut self, at: (Ino, NameId), ino: Ino) -> Option<Tree> {
         let object = self.0.get(&at)?.object;
         match object {
-            Object::Known(known) => (known == ino).then_some(self),
+            Object::Known(known) | Object::Linked(known) => (known == ino).then_some(self),
             Object::MadeBy(_) if self.0.values().any(|e| e.object == Object::Known(ino)) => None,
             Object::MadeBy(_) => {
-                for entry in self.0.values_mut().filter(|e| e.object == object) {
+                for entry in self.0.values_mut().filter(|e| [object, Object::Linked(ino)].contains(&e.object)) {
                     entry.object = Object::Known(ino);
                 }
                 Some(self)
@@ -83,7 +91,7 @@ impl Tree {
     fn is_empty_dir(&self, object: Object) -> bool {
         match object {
             Object::Known(ino) => self.0.range((ino, 0)..=(ino, NameId::MAX)).next().is_none(),
-            Object::MadeBy(_) => true,
+            Object::MadeBy(_) | Object::Linked(_) => true,
         }
     }
 
@@ -147,13 +155,16 @@ fn done(mut tree: Tree, record: &Record, at: usize) -> Option<Tree> {
             (Some(_), _) if exclusive => None,
             (Some(entry), _) if entry.dir => None,
             (Some(_), Object::Known(ino)) => tree.sees((dir, name), ino),
-            (Some(_), Object::MadeBy(_)) => Some(tree),
-            (None, made) if tree.0.values().any(|e| e.object == made) => None,
+            (Some(_), _) => Some(tree),
+            (None, made) if tree.0.values().any(|e| e.object.is(made)) => None,
             (None, made) => tree.add((dir, name), made, false),
         },
         Act::Mkdir { dir, name } => tree.add((dir, name), made, true),
         Act::Symlink { dir, name } => tree.add((dir, name), made, false),
-        Act::Link { ino, dir, name } => tree.add((dir, name), Object::Known(ino), false),
+        Act::Link { ino, dir, name } => {
+            let is_known = tree.0.values().any(|e| e.object == Object::Known(ino));
+            tree.add((dir, name), if is_known { Object::Known(ino) } else { Object::Linked(ino) }, false)
+        }
         Act::Unlink { dir, name } => {
             let gone = tree.0.remove(&(dir, name))?;
             (!gone.dir).then_some(tree)
@@ -196,5 +207,28 @@ fn failed(tree: &Tree, act: &Act, errno: Errno) -> bool {
             tree.0.get(&(*dir, *name)).is_some_and(|e| e.dir && !tree.is_empty_dir(e.object))
         }
         _ => true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Seed 44,317 has this history, with `--ahead --copies`.
+    #[test]
+    fn a_link_may_come_before_the_first_look_at_a_file_whose_maker_was_killed() {
+        let (dir, ino) = (Ino::ROOT, Ino(5));
+        let create = |name| Act::Create { dir, name, exclusive: true };
+        let is_possible = |second: Act| {
+            let mut history = History::default();
+            history.begin(1, 0, create(1));
+            let look = (Act::List { dir }, Saw::Listing(vec![(1, ino), (2, ino)]));
+            for ((act, saw), at) in [(second, Saw::Object(ino)), look].into_iter().zip(1..) {
+                let entry = history.begin(2, 10 * at, act);
+                history.end(entry, 10 * at + 1, saw);
+            }
+            check(&history).is_ok()
+        };
+        assert_eq!([Act::Link { ino, dir, name: 2 }, create(2)].map(is_possible), [true, false]);
     }
 }
