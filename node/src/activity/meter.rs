@@ -3,7 +3,6 @@
 use super::second::{Second, Work, ranked};
 use super::waits::LockWait;
 use crate::unpoisoned::unpoisoned;
-use baton_core::meta::ops::{Write, WriteData};
 use baton_core::meta::{Op, Query};
 use baton_core::node::Conn;
 use baton_core::session::{ToMount, ToNode};
@@ -152,8 +151,7 @@ impl Counts {
 /// Returns the file or folder that an operation works on, and the bytes that it writes.
 fn target(op: &Op) -> (Option<Ino>, u64) {
     match op {
-        Op::Write(Write { ino, data: WriteData::Inline(bytes), .. }) => (Some(*ino), bytes.len() as u64),
-        Op::Write(Write { ino, data: WriteData::Slice(slice), .. }) => (Some(*ino), slice.len.into()),
+        Op::Write(write) => (Some(write.ino), write.data.size()),
         Op::CreateWhole(create) => (Some(create.dir), create.data.len() as u64),
         Op::SetAttr(set) => (Some(set.ino), 0),
         Op::Lock(lock) => (Some(lock.ino), 0),
