@@ -1,10 +1,10 @@
 //! Programs on two mounts that work on the same names get their turns, and seldom wait for the end of their kernels' times.
 
 use super::TRIES_FOR;
-use super::ahead::{held_file, mount};
+use super::ahead::{cluster_with_metrics, held_file, mount};
 use super::editing::{FILES, existing_files};
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, Delay, Dice, Mount, eventually, eventually_ok, folder, go_first, sh};
+use baton_tests::harness::{Cluster, Delay, Dice, Mount, eventually, eventually_ok, go_first, sh};
 use rustix::fs::OFlags;
 use std::fs::{self, File, Permissions};
 use std::io::{ErrorKind, Write};
@@ -57,7 +57,7 @@ fn workers_take_each_job_of_a_queue_once_and_seldom_stall() {
 #[test]
 fn a_change_that_gives_way_to_a_return_is_made_afterwards() {
     go_first();
-    let cluster = Cluster::start_told(&[(); 3].map(|()| folder("node")), &["--metrics", "127.0.0.1:0"]);
+    let cluster = cluster_with_metrics();
     for node in [cluster.leader(), cluster.follower()] {
         let [editor, reader] = [node, cluster.leader()].map(|node| mount(cluster.address(node), "fsync,stay"));
         eventually_ok(TRIES_FOR, || {
