@@ -51,8 +51,8 @@ pub struct Recovered {
     pub base: Base,
     /// Index and term up to which `base` holds everything.
     pub stored: (u64, u64),
-    /// The index at which the log ended when `base` was fetched from another node. `None` if `base` was not fetched, or
-    /// if something was stored since.
+    /// The index up to which the log was both durable and committed when `base` was fetched from another node. `None` if
+    /// `base` was not fetched, or if something was stored since.
     pub imported_over: Option<u64>,
 }
 
@@ -63,9 +63,9 @@ pub enum Fit {
     /// The state is newer than the log: the process ended after it had installed a snapshot and before it reset the
     /// log. The log must be reset to the state, durably.
     ///
-    /// `votes_on`: whether the node may go on voting. It may if the log still ends where it ended when the snapshot
-    /// came. Otherwise the end of the log was lost, perhaps with entries that this node had acknowledged, and the node
-    /// may not vote until it has caught up.
+    /// `votes_on`: whether the node may go on voting. It may if the log still reaches [`Recovered::imported_over`]:
+    /// beyond that, writes that were under way may have added or replaced entries. Otherwise the end of the log was
+    /// lost, perhaps with entries that this node had acknowledged, and the node may not vote until it has caught up.
     Reset {
         why: String,
         votes_on: bool,
@@ -90,7 +90,7 @@ impl Recovered {
         };
         if term != Some(stored.1) {
             let why = format!("the state is of entry {} of term {}, the log ends at {last}", stored.0, stored.1);
-            return Fit::Reset { why, votes_on: self.imported_over == Some(last) };
+            return Fit::Reset { why, votes_on: self.imported_over.is_some_and(|lasting| lasting <= last) };
         }
         Fit::Good
     }

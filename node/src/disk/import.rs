@@ -56,7 +56,7 @@ pub(super) fn import(
         }
         import.add(part)?;
     }
-    let sealed = import.seal(Some(log.last_index()))?;
+    let sealed = import.seal(Some(log.lasting_index()))?;
     sealed.take_its_place(STATE_CACHE_BYTES).map(Taken::Given).map_err(NotTaken::HalfTaken)
 }
 

@@ -183,9 +183,16 @@ mod tests {
     use baton_core::types::{NodeId, Services};
     use raft::eraftpb::{Entry, HardState};
 
-    /// Makes a data folder with a log of `entries` entries, and a state at entry 9 that was imported from another node
-    /// when the log ended at entry 5.
-    fn folder(dir: &std::path::Path, entries: u64) -> NodeConfig {
+    /// Returns a write of all entries up to `last`, of which the first three are committed.
+    fn write(last: u64) -> LogWrite {
+        let hard_state = Some(HardState { term: 2, vote: 1, commit: last.min(3), ..HardState::default() });
+        let entries = (1..=last).map(|index| Entry { index, term: 2, ..Entry::default() }).collect();
+        LogWrite { entries, hard_state, ..LogWrite::default() }
+    }
+
+    /// Makes a data folder with a state at entry 9, which was imported from another node when the log ended at entry 5.
+    /// After that, the log has come to end at entry `last`.
+    fn folder(dir: &std::path::Path, last: u64) -> NodeConfig {
         let address = |id| format!("127.0.0.1:{id}");
         let peers = (1..=3).map(|id| (NodeId(id), address(id))).collect();
         let (id, data) = (NodeId(1), dir.join("node"));
@@ -196,23 +203,23 @@ mod tests {
         let mut folder = DataFolder::open(&config.data, id).unwrap();
         folder.set_member().unwrap();
         let (log, _) = RaftLog::open(&folder.log()).unwrap();
-        let hard_state = Some(HardState { term: 2, vote: 1, commit: 3, ..HardState::default() });
-        let entries = (1..=entries).map(|index| Entry { index, term: 2, ..Entry::default() }).collect();
-        log.append(&LogWrite { entries, hard_state, ..LogWrite::default() }, true).unwrap();
+        log.append(&write(5), true).unwrap();
         let giver = State::open(&dir.join("giver"), STATE_CACHE_BYTES).unwrap();
         giver.apply(Mark { index: 9, term: 2 }, [(Key::Rules, None)]).unwrap();
-        State::import(&folder.state(), STATE_CACHE_BYTES, 5, giver.export()).unwrap();
+        State::import(&folder.state(), STATE_CACHE_BYTES, log.lasting_index(), giver.export()).unwrap();
+        log.append(&write(last), true).unwrap();
         config
     }
 
     #[test]
     fn a_node_that_ended_between_a_snapshot_and_the_end_of_its_log_votes_if_nothing_else_is_missing() {
-        for (entries, votes) in [(5, true), (4, false)] {
+        // Writes that were under way may add entries, or replace those that are not committed.
+        for (last, votes) in [(5, true), (7, true), (4, true), (2, false)] {
             let dir = tempfile::tempdir().unwrap();
-            let config = folder(dir.path(), entries);
+            let config = folder(dir.path(), last);
             for start in 0..2 {
                 let opened = open(&config).unwrap();
-                assert_eq!(opened.folder.is_member(), votes, "the log ended at {entries}, start {start}");
+                assert_eq!(opened.folder.is_member(), votes, "the log ended at {last}, start {start}");
                 assert_eq!((opened.recovered.base, opened.recovered.entries.len()), (Mark { index: 9, term: 2 }, 0));
                 assert_eq!((opened.recovered.hard_state.term, opened.recovered.hard_state.vote), (2, 1));
             }

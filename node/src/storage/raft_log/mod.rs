@@ -127,9 +127,10 @@ impl RaftLog {
         Ok(())
     }
 
-    /// Returns the index of the last entry that was written, durable or not.
-    pub fn last_index(&self) -> u64 {
-        self.lock().last
+    /// Returns the index up to which the entries are durable and committed. No crash and no leader can take them away.
+    pub fn lasting_index(&self) -> u64 {
+        let span = self.lock();
+        span.synced.min(span.hard_state.commit)
     }
 
     /// Returns the size of the log's files in bytes.

@@ -97,11 +97,11 @@ impl State {
         Ok(State { db, path, view: RwLock::new(Arc::new(view)), imported_over, trouble })
     }
 
-    /// Returns the end of the log at the time when this state was taken from another node. Returns `None` if the state
-    /// was not taken from another node, or if entries were applied since.
+    /// Returns the log's lasting index at the time when this state was taken from another node. Returns `None` if the
+    /// state was not taken from another node, or if entries were applied since.
     pub fn imported_over(&self) -> Option<u64> {
         let applied = self.applied().index;
-        self.imported_over.filter(|imported| imported.applied == applied).map(|imported| imported.log_end)
+        self.imported_over.filter(|imported| imported.applied == applied).map(|imported| imported.lasting)
     }
 
     /// Returns the position of the last log entry that was applied to the state.

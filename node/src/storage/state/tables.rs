@@ -22,10 +22,10 @@ pub(super) const IMPORTED_OVER_KEY: &str = "imported-over";
 /// The table with the state's metadata, open for writing.
 pub(super) type About<'txn> = redb::Table<'txn, &'static str, &'static [u8]>;
 
-/// The moment at which a state was taken from another node: the end of the log, and the last entry in the state.
+/// The moment at which a state was taken from another node: the log's lasting index, and the last entry in the state.
 #[derive(Clone, Copy)]
 pub(super) struct Imported {
-    pub(super) log_end: u64,
+    pub(super) lasting: u64,
     pub(super) applied: u64,
 }
 
@@ -125,5 +125,5 @@ pub(super) fn read_words(db: &Database) -> Result<(u64, Option<Imported>), Why> 
     let [format] = read_about(&table, FORMAT_KEY)?;
     let was_imported = table.get(IMPORTED_OVER_KEY).map_err(told)?.is_some();
     let over = was_imported.then(|| read_about(&table, IMPORTED_OVER_KEY)).transpose()?;
-    Ok((format, over.map(|[log_end, applied]| Imported { log_end, applied })))
+    Ok((format, over.map(|[lasting, applied]| Imported { lasting, applied })))
 }

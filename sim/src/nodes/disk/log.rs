@@ -61,8 +61,13 @@ impl Log {
     }
 
     /// Returns the index of the last durable entry.
-    pub(super) fn last(&self) -> u64 {
+    fn last(&self) -> u64 {
         self.start().0 + self.kept.entries.len() as u64
+    }
+
+    /// Returns the index up to which the entries are durable and committed.
+    pub(super) fn lasting(&self) -> u64 {
+        self.kept.hard_state.as_ref().map_or(0, |hard_state| hard_state.commit.min(self.last()))
     }
 
     /// Returns the entry up to which the log was compacted.

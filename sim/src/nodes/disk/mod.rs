@@ -31,8 +31,8 @@ use state::Stored;
 pub(crate) struct Disk {
     log: Log,
     state: Stored,
-    /// The last state that was fetched from another node: the index at which the log ended then, and the last entry in
-    /// that state.
+    /// The last state that was fetched from another node: the log's lasting index then, and the last entry in that
+    /// state.
     imported_over: Option<(u64, (u64, u64))>,
     pub(crate) slices: Slices,
     member: bool,
@@ -87,7 +87,7 @@ impl Disk {
         if at.0 <= self.state.readable_at().0 {
             return (self.state.readable_at(), Vec::new());
         }
-        self.imported_over = Some((self.log.last(), at));
+        self.imported_over = Some((self.log.lasting(), at));
         (at, self.state.install(at, state, me))
     }
 
@@ -150,7 +150,7 @@ impl Disk {
             entries: log.entries.clone(),
             base: self.state.readable(),
             stored,
-            imported_over: self.imported_over.filter(|(_, at)| *at == stored).map(|(log_end, _)| log_end),
+            imported_over: self.imported_over.filter(|(_, at)| *at == stored).map(|(lasting, _)| lasting),
         }
     }
 }

@@ -94,8 +94,8 @@ impl Import {
     }
 
     /// Replaces the old state with the new one, durably, and opens the new one. A reader that still has the old state
-    /// open sees the old contents, and writes to the old state are lost. `over` is the end of the log, if the log is to
-    /// be reset to the new state next.
+    /// open sees the old contents, and writes to the old state are lost. `over` is the log's lasting index, if the log
+    /// is to be reset to the new state next.
     pub fn finish(self, cache_bytes: usize, over: Option<u64>) -> Result<State, StorageError> {
         self.seal(over)?.take_its_place(cache_bytes)
     }
