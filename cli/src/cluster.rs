@@ -140,6 +140,14 @@ impl Cluster {
     }
 
     fn find(&self, mounts: &[MountPoint], typed: &[&OsStr], patience: Duration) -> Result<Vec<String>, Failure> {
+        let addresses = self.search(mounts, typed, patience)?;
+        if let Some(socket) = addresses.iter().find(|address| is_socket(address)) {
+            credentials::look_beside(socket.as_ref())?;
+        }
+        Ok(addresses)
+    }
+
+    fn search(&self, mounts: &[MountPoint], typed: &[&OsStr], patience: Duration) -> Result<Vec<String>, Failure> {
         let told = self.cluster.clone().or_else(|| std::env::var("BATON_CLUSTER").ok().filter(|told| !told.is_empty()));
         if let Some(told) = told {
             return names::addresses(&told);

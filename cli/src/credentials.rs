@@ -2,7 +2,8 @@
 //!
 //! 1. `--plaintext`, `--secret`, `--key`, or the same in a node's file or in a mount's options;
 //! 2. `$BATON_PLAINTEXT=1`, `$BATON_KEY_FILE`, `$BATON_SECRET_FILE`;
-//! 3. a file `secret` or `key` that this user can read, in `$CREDENTIALS_DIRECTORY`, `~/.config/baton`, `/etc/baton`, or
+//! 3. a file `secret` beside the socket through which a command reaches its cluster, as `baton up --listen` makes it;
+//! 4. a file `secret` or `key` that this user can read, in `$CREDENTIALS_DIRECTORY`, `~/.config/baton`, `/etc/baton`, or
 //!    the usual data folder of `baton up`.
 
 use crate::failure::Failure;
@@ -16,16 +17,28 @@ use std::sync::OnceLock;
 
 const SYSTEM: &str = "/etc/baton";
 
-static MINE: OnceLock<Credentials> = OnceLock::new();
+static TOLD: OnceLock<Credentials> = OnceLock::new();
+static BESIDE_SOCKET: OnceLock<Credentials> = OnceLock::new();
+static FOUND: OnceLock<Credentials> = OnceLock::new();
 
-/// Returns the credentials with which this process connects, as [`Told::load`] has found them.
+/// Returns the credentials with which this process connects.
 pub(crate) fn mine() -> Credentials {
-    MINE.get().cloned().unwrap_or_default()
+    TOLD.get().or(BESIDE_SOCKET.get()).or(FOUND.get()).cloned().unwrap_or_default()
 }
 
 /// Makes these the credentials of this process. Only the first call counts.
 pub(crate) fn take(credentials: Credentials) {
-    let _first = MINE.set(credentials);
+    let _first = TOLD.set(credentials);
+}
+
+/// Prefers the secret beside this socket, if there is one, to the files in the usual folders. Those may belong to
+/// another cluster.
+pub(crate) fn look_beside(socket: &Path) -> Result<(), Failure> {
+    let secret = socket.with_file_name("secret");
+    if TOLD.get().is_none() && has_text(&secret) {
+        let _first = BESIDE_SOCKET.set(Credentials::secret(&secret)?);
+    }
+    Ok(())
 }
 
 // The options of every command.
@@ -63,13 +76,17 @@ impl Told {
     pub(crate) fn load(self) -> Result<(), Failure> {
         let plaintext = std::env::var_os("BATON_PLAINTEXT").is_some_and(|value| value == "1");
         let told = self.or(Told { secret: variable("BATON_SECRET_FILE"), key: variable("BATON_KEY_FILE"), plaintext });
-        take(match told.or(found()) {
+        let _first = if told == Told::default() { FOUND.set(found().read()?) } else { TOLD.set(told.read()?) };
+        Ok(())
+    }
+
+    fn read(self) -> Result<Credentials, Failure> {
+        Ok(match self {
             Told { plaintext: true, .. } => Credentials::plaintext(),
             Told { key: Some(key), .. } => Credentials::guest(&key)?,
             Told { secret: Some(secret), .. } => Credentials::secret(&secret)?,
             _ => Credentials::default(),
-        });
-        Ok(())
+        })
     }
 
     /// Returns the file that `baton secret` writes.

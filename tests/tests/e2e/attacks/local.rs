@@ -22,7 +22,9 @@ fn baton_up_has_no_port_until_it_shares_the_tree_by_invitation() {
     let shell = Place::new(&Cluster::plan(&[]), "up");
     // The path of a socket there is longer than an address can be.
     let data = format!("XDG_DATA_HOME=$PWD/{}", "x".repeat(100));
-    let new_user = format!("unset BATON_SOCKET BATON_SECRET_FILE; export {data};");
+    // The user has the secret of another cluster too.
+    shell.sh("baton secret new --secret config/baton/secret");
+    let new_user = format!("unset BATON_SOCKET BATON_SECRET_FILE; export {data} XDG_CONFIG_HOME=$PWD/config;");
     for (options, ports) in [("", 0), ("--listen 127.0.0.1:0", 1)] {
         let mut up = shell.begin(&format!("env -u BATON_SECRET_FILE {data} baton up mnt {options}"));
         up.wait_for_line("ready", 2 * SOON);
