@@ -116,25 +116,32 @@ impl Journal {
 
     /// Adds a change of these objects that the mount has made ahead.
     pub(super) fn record(&mut self, cred: Cred, replay: Replay, inos: impl Iterator<Item = Ino>, now: u64) {
-        let write = Open::new(&cred, &replay, self.last + 1, now);
-        let is_write = write.is_some();
-        if let Some(write) = write {
-            if !self.tail.takes(&write, if self.may_join { self.pace.joint_bytes_max() } else { 0 }) {
-                self.close_tail();
-            }
-            self.bytes += write.len();
-            self.last = self.tail.add(write);
-            self.last_own = self.last;
-        } else {
-            let (bytes, extra) = match &*replay.op {
-                Op::SetXattr(set) => (set.value.len(), 0),
-                other => (0, other.weight() / COMMAND_WEIGHT),
-            };
-            self.bytes += bytes;
-            self.extra += extra;
-            self.append(JOURNAL, cred, replay.into(), Load { bytes, extra, since: now });
+        let write = Open::new(cred, replay, self.last + 1, now);
+        let is_write = write.is_ok();
+        match write {
+            Ok(write) => self.record_write(write),
+            Err((cred, other)) => self.record_other(cred, other, now),
         }
         inos.for_each(|ino| self.changed.note(ino, self.last, is_write));
+    }
+
+    fn record_write(&mut self, write: Open) {
+        if !self.tail.takes(&write, if self.may_join { self.pace.joint_bytes_max() } else { 0 }) {
+            self.close_tail();
+        }
+        self.bytes += write.len();
+        self.last = self.tail.add(write);
+        self.last_own = self.last;
+    }
+
+    fn record_other(&mut self, cred: Cred, replay: Replay, now: u64) {
+        let (bytes, extra) = match &*replay.op {
+            Op::SetXattr(set) => (set.value.len(), 0),
+            other => (0, other.weight() / COMMAND_WEIGHT),
+        };
+        self.bytes += bytes;
+        self.extra += extra;
+        self.append(JOURNAL, cred, replay.into(), Load { bytes, extra, since: now });
     }
 
     fn append(&mut self, call: CallId, cred: Cred, op: Op, load: Load) {

@@ -45,15 +45,15 @@ pub(super) struct Open {
 }
 
 impl Open {
-    /// Returns `None` if the change is no write.
-    pub(super) fn new(cred: &Cred, replay: &Replay, position: u64, since: u64) -> Option<Open> {
+    /// Gives the change back if it is no write.
+    pub(super) fn new(cred: Cred, replay: Replay, position: u64, since: u64) -> Result<Open, (Cred, Replay)> {
         let Op::Write(Write { ino, at: WriteAt::Offset(offset), data: WriteData::Inline(ref data), kill_suid }) =
             *replay.op
         else {
-            return None;
+            return Err((cred, replay));
         };
-        let (cred, replay, len, pieces) = (cred.clone(), replay.clone(), data.len(), vec![data.clone()]);
-        Some(Open { cred, replay, ino, offset, position, since, kill_suid, len, pieces })
+        let (len, pieces) = (data.len(), vec![data.clone()]);
+        Ok(Open { cred, replay, ino, offset, position, since, kill_suid, len, pieces })
     }
 
     pub(super) fn len(&self) -> usize {
