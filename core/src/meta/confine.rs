@@ -64,8 +64,9 @@ impl<S: Store + ?Sized> Txn<'_, S> {
             },
             _ if op.is_about_delegations() && !rights.may_work_ahead() => return Err(Errno::EPERM.into()),
             Op::Reserve(_) | Op::Delegate(_) | Op::DelegateLarge(_) => {}
-            Op::Replay(_) | Op::Forward(_) => self.may_do(rights, op.plain())?,
-            Op::ReplayWrites(joint) => joint.writes.iter().try_for_each(|write| self.may_do(rights, &write.op))?,
+            Op::Replay(_) | Op::ReplayWrites(_) | Op::Forward(_) => {
+                op.parts().try_for_each(|part| self.may_do(rights, part))?
+            }
             Op::SetAttr(op) => may_use(op.ino, if op.size.is_some() { WRITE } else { REACH })?,
             Op::Write(op) => may_use(op.ino, WRITE)?,
             Op::Fallocate(op) => may_use(op.ino, WRITE)?,

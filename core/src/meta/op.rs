@@ -73,6 +73,14 @@ impl Op {
         self.replays().iter().map(|replay| &*replay.op).chain(only)
     }
 
+    /// Returns the slices that the operation writes into files.
+    pub fn slices(&self) -> impl Iterator<Item = &SliceRef> {
+        self.parts().filter_map(|part| match part {
+            Op::Write(Write { data: WriteData::Slice(slice), .. }) => Some(slice),
+            _ => None,
+        })
+    }
+
     /// Returns the changes that a mount has made ahead, if the operation repeats any.
     pub fn replays(&self) -> &[Replay] {
         match self {

@@ -31,10 +31,9 @@ impl Finder {
                     self.name(state, (dir, name), changed, &mut found)?;
                 }
             }
-            Op::Replay(_) | Op::Forward(_) => return self.find(state, op.plain(), changed),
-            Op::ReplayWrites(joint) => {
-                for write in &joint.writes {
-                    found.extend(self.find(state, &write.op, changed)?);
+            Op::Replay(_) | Op::ReplayWrites(_) | Op::Forward(_) => {
+                for part in op.parts() {
+                    found.extend(self.find(state, part, changed)?);
                 }
             }
             Op::Reserve(_) | Op::Delegate(_) | Op::DelegateLarge(_) | Op::Return(_) | Op::GiveWay(_) => {}

@@ -1,7 +1,7 @@
 //! Whether the cluster has room for what an operation adds.
 
 use crate::limits::DISK_RESERVE;
-use crate::meta::ops::{Fallocate, FallocateHow, Write, WriteData};
+use crate::meta::ops::{Fallocate, FallocateHow};
 use crate::meta::{Key, Op, Store, Value};
 use crate::node::here::Here;
 use crate::node::reports::RECENT_US;
@@ -45,11 +45,7 @@ fn is_beyond_all_room(op: &Op, here: &Here) -> bool {
 
 /// Returns the nodes that have just stored the data of an operation's writes.
 fn stored_on(op: &Op) -> Vec<NodeId> {
-    let nodes = op.parts().flat_map(|part| match part {
-        Op::Write(Write { data: WriteData::Slice(slice), .. }) => &slice.nodes[..],
-        _ => &[],
-    });
-    nodes.copied().collect()
+    op.slices().flat_map(|slice| &slice.nodes).copied().collect()
 }
 
 /// Whether a voter's disk is full and those voters that are reachable and have room are no majority. As long as they

@@ -5,7 +5,6 @@
 
 use super::State;
 use crate::limits::SESSION_WINDOW;
-use crate::meta::ops::{Write, WriteData};
 use crate::meta::{Answer, Key, Memory, Op, Query, Reply, Stop, Txn, Value};
 use crate::node::io::Output;
 use crate::node::load::Load;
@@ -152,11 +151,7 @@ impl State {
         load: &mut Load,
     ) -> Result<(), Stop> {
         // A foreign slice in one's own file would give its bytes away.
-        let is_foreign = |part: &Op| match part {
-            Op::Write(Write { data: WriteData::Slice(slice), .. }) => slice.id.session != session,
-            _ => false,
-        };
-        if op.parts().any(is_foreign) && self.knows_guests() {
+        if op.slices().any(|slice| slice.id.session != session) && self.knows_guests() {
             return Err(Errno::EPERM.into());
         }
         if who == Principal::Operator {
