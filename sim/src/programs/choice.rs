@@ -102,12 +102,7 @@ impl Process {
         }
         match (rng.below(32), self.open.last().copied()) {
             (0, Some(held)) => return (Act::Sync { ino: held.ino }, Some(held)),
-            (1..=3, Some(Held { ino, .. })) => {
-                for _ in 0..3 {
-                    let longest = if rng.one_in(20) { 70_000 } else { 500 };
-                    self.script.push_back(Act::Write { ino, at: None, len: rng.range(1, longest), id: rng.next() });
-                }
-            }
+            (1..=3, Some(Held { ino, .. })) => self.script.extend((0..3).map(|_| append(ino, rng))),
             (4, _) if rng.one_in(4) => {
                 self.script.extend((0..12).map(|name| Act::Unlink { dir: self.home[0], name: name % NAMES as NameId }))
             }
@@ -116,10 +111,8 @@ impl Process {
                 self.script.extend(walk.map(|&ino| Act::Chmod { ino, mode: 0o600 | rng.below(64) as u16 }))
             }
             (6, _) if self.open.len() > 1 => {
-                for &Held { ino, .. } in self.open.iter().cycle().take(3 * self.open.len()) {
-                    let longest = if rng.one_in(20) { 70_000 } else { 500 };
-                    self.script.push_back(Act::Write { ino, at: None, len: rng.range(1, longest), id: rng.next() });
-                }
+                let in_turns = self.open.iter().cycle().take(3 * self.open.len());
+                self.script.extend(in_turns.map(|held| append(held.ino, rng)))
             }
             _ => {}
         }
@@ -236,4 +229,10 @@ fn file_act(rng: &mut Rng, ino: Ino) -> Act {
         }
         _ => Act::Stat { ino },
     }
+}
+
+/// Returns an append that is now and then long enough for a slice.
+fn append(ino: Ino, rng: &mut Rng) -> Act {
+    let longest = if rng.one_in(20) { 70_000 } else { 500 };
+    Act::Write { ino, at: None, len: rng.range(1, longest), id: rng.next() }
 }
