@@ -109,11 +109,15 @@ pub enum Planted {
     LentToHolderUnrecalled,
     /// A read does not send the notice about an append that the mount has put off.
     PutOffNoticeLost,
+    /// A command with joint writes lacks the last of them.
+    JointWriteLost,
+    /// A kernel keeps the pages of files that programs have changed through mappings. This needs `--mappings`.
+    MappedPagesKept,
 }
 
 impl Planted {
     /// The mistakes that need a plan with mounts that work ahead.
-    pub const AHEAD: [Planted; 16] = [
+    pub const AHEAD: [Planted; 17] = [
         Planted::ReturnOvertakes,
         Planted::ReaderIgnoresHolder,
         Planted::LeaderForgetsHolders,
@@ -130,5 +134,6 @@ impl Planted {
         Planted::KeptUnlisted,
         Planted::LentToHolderUnrecalled,
         Planted::PutOffNoticeLost,
+        Planted::JointWriteLost,
     ];
 }

@@ -184,6 +184,10 @@ impl Pages {
         self.mapped.contains(&ino)
     }
 
+    pub(crate) fn is_next_notice_about_a_mapped_file(&self) -> bool {
+        matches!(self.queue.front(), Some(Forget::Pages { ino, .. }) if self.is_mapped(*ino))
+    }
+
     /// Overwrites all that the kernel has of a page, and returns the number of bytes. Returns `None` if there are none.
     pub(crate) fn store(&mut self, read: PageRead, id: WriteId) -> Option<u64> {
         let key = (read.ino, read.number());

@@ -177,7 +177,10 @@ impl Computer {
     /// Handles the next notice about pages.
     pub(super) fn forget_pages(&mut self, scene: &mut Scene, shell: &mut Shell) -> Option<Input> {
         let machine = shell.machine_mut()?;
-        let keeps = scene.plan.planted == Some(Planted::PagesKept);
+        let keeps = match scene.plan.planted {
+            Some(Planted::MappedPagesKept) => self.kernel.pages.is_next_notice_about_a_mapped_file(),
+            planted => planted == Some(Planted::PagesKept),
+        };
         match self.kernel.pages.handle_notice(|ino, part| machine.begin_to_forget(ino, part), keeps) {
             Notice::Nothing => None,
             Notice::Waits(file) => {

@@ -140,6 +140,13 @@ impl Mistakes {
             Planted::WriteOvertakesCopy => overtake(commands, |earlier, later| {
                 earlier.source().is_some() && earlier.source() == later.changes_bytes_of()
             }),
+            Planted::JointWriteLost => {
+                for command in commands {
+                    if let Op::ReplayWrites(joint) = &mut command.op {
+                        joint.writes.pop();
+                    }
+                }
+            }
             Planted::LocksStayAtMount => {
                 for command in commands.iter_mut().filter(|command| is_replayed_lock(&command.op)) {
                     command.op = Return { dirs: Vec::new(), others: Vec::new() }.into();
