@@ -53,7 +53,7 @@ pub(crate) struct Named {
 impl Named {
     pub(crate) fn addresses(&self) -> Result<Vec<String>, Failure> {
         match self.first()? {
-            Some(first) => names::addresses(&first.to_string_lossy()),
+            Some(first) => names::addresses(&first.to_string_lossy()).inspect(|told| credentials::choose_for(told)),
             None => self.cluster.addresses(&[], local_network::ANSWERED_WITHIN),
         }
     }
@@ -61,7 +61,7 @@ impl Named {
     /// Returns the addresses, and the argument that the command is about. The two may be typed in either order.
     pub(crate) fn and(&self, about: OsString) -> Result<(Vec<String>, OsString), Failure> {
         match self.first()? {
-            Some(first) => names::cluster_and(first.clone(), about),
+            Some(first) => names::cluster_and(first.clone(), about).inspect(|(told, _)| credentials::choose_for(told)),
             None => Ok((self.cluster.addresses(&[&about], local_network::ANSWERED_WITHIN)?, about)),
         }
     }
@@ -140,11 +140,7 @@ impl Cluster {
     }
 
     fn find(&self, mounts: &[MountPoint], typed: &[&OsStr], patience: Duration) -> Result<Vec<String>, Failure> {
-        let addresses = self.search(mounts, typed, patience)?;
-        if let Some(socket) = addresses.iter().find(|address| is_socket(address)) {
-            credentials::look_beside(socket.as_ref())?;
-        }
-        Ok(addresses)
+        self.search(mounts, typed, patience).inspect(|addresses| credentials::choose_for(addresses))
     }
 
     fn search(&self, mounts: &[MountPoint], typed: &[&OsStr], patience: Duration) -> Result<Vec<String>, Failure> {

@@ -2,7 +2,7 @@
 //!
 //! 1. `--plaintext`, `--secret`, `--key`, or the same in a node's file or in a mount's options;
 //! 2. `$BATON_PLAINTEXT=1`, `$BATON_KEY_FILE`, `$BATON_SECRET_FILE`;
-//! 3. a file `secret` beside the socket through which a command reaches its cluster, as `baton up --listen` makes it;
+//! 3. the secret of `baton up --listen`, if the command's cluster is a socket in the usual data folder;
 //! 4. a file `secret` or `key` that this user can read, in `$CREDENTIALS_DIRECTORY`, `~/.config/baton`, `/etc/baton`, or
 //!    the usual data folder of `baton up`.
 
@@ -18,12 +18,12 @@ use std::sync::OnceLock;
 const SYSTEM: &str = "/etc/baton";
 
 static TOLD: OnceLock<Credentials> = OnceLock::new();
-static BESIDE_SOCKET: OnceLock<Credentials> = OnceLock::new();
+static OF_UP: OnceLock<Credentials> = OnceLock::new();
 static FOUND: OnceLock<Credentials> = OnceLock::new();
 
 /// Returns the credentials with which this process connects.
 pub(crate) fn mine() -> Credentials {
-    TOLD.get().or(BESIDE_SOCKET.get()).or(FOUND.get()).cloned().unwrap_or_default()
+    TOLD.get().or(OF_UP.get()).or(FOUND.get()).cloned().unwrap_or_default()
 }
 
 /// Makes these the credentials of this process. Only the first call counts.
@@ -31,14 +31,15 @@ pub(crate) fn take(credentials: Credentials) {
     let _first = TOLD.set(credentials);
 }
 
-/// Prefers the secret beside this socket, if there is one, to the files in the usual folders. Those may belong to
-/// another cluster.
-pub(crate) fn look_beside(socket: &Path) -> Result<(), Failure> {
-    let secret = socket.with_file_name("secret");
-    if TOLD.get().is_none() && has_text(&secret) {
-        let _first = BESIDE_SOCKET.set(Credentials::secret(&secret)?);
+/// Notes the addresses of this process's cluster. If that is the user's `baton up`, its secret comes before the files in
+/// the other folders, which may belong to another cluster.
+pub(crate) fn choose_for(addresses: &[String]) {
+    let is_in = |folder: &PathBuf| addresses.iter().any(|address| Path::new(address).parent() == Some(folder));
+    if let Some(folder) = names::data_folder().filter(is_in)
+        && let Ok(secret) = Credentials::secret(&folder.join("secret"))
+    {
+        let _first = OF_UP.set(secret);
     }
-    Ok(())
 }
 
 // The options of every command.
