@@ -179,13 +179,12 @@ pub const ROOM_TO_WORK_AHEAD: u64 = 2 * 1024 * 1024 * 1024;
 /// The time after which the leader knows of a change in a disk's free space, in microseconds.
 pub const SPACE_KNOWN_WITHIN_US: u64 = 4_000_000;
 
-/// The longest write that a mount makes ahead, or merges from shorter ones. It travels inside its command if no slice
-/// can be stored for it.
+/// The longest write that a mount makes ahead. Before format 30, no merged write is longer either.
 pub const REPLAYED_WRITE_MAX: usize = 1024 * 1024;
-/// The most files in one command with joint writes, and their bytes together. These travel inside the command too if no
-/// slices can be stored.
+/// The most bytes of merged writes in one command. They travel inside the command if no slices can be stored.
+pub const MERGED_BYTES_MAX: usize = SLICE_MAX;
+/// The most files in one command with joint writes.
 pub const JOINT_WRITES_MAX: usize = 32;
-pub const JOINT_WRITES_BYTES_MAX: usize = SESSION_WINDOW_BYTES;
 /// The longest file that a mount copies ahead: 1 MiB. One operation has to reach all its extents, and appends leave fewer
 /// than two for each piece.
 pub const REPLAYED_COPY_MAX: u64 = EXTENTS_AT_ONCE as u64 / 2 * INLINE_PIECE;

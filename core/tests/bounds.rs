@@ -2,8 +2,8 @@
 //! allows. A node handles one thing after the other, so a longer operation would delay everybody.
 
 use baton_core::limits::{
-    COPY_MAX, DELEGATED_AT_ONCE, INLINE_WRITE_MAX, JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, LISTING_MAX,
-    OPERATION_KEYS_MAX, READ_MAX, REPLAYED_WRITE_MAX, SLICE_MAX,
+    COPY_MAX, DELEGATED_AT_ONCE, INLINE_WRITE_MAX, JOINT_WRITES_MAX, LISTING_MAX, MERGED_BYTES_MAX, OPERATION_KEYS_MAX,
+    READ_MAX, SLICE_MAX,
 };
 use baton_core::meta::locks::{LockKind, LockOwner};
 use baton_core::meta::ops::*;
@@ -169,10 +169,9 @@ impl World {
         };
         let many: Vec<Ino> = (dir.0..).take(DELEGATED_AT_ONCE).map(Ino).collect();
         vec![
-            replays(1, REPLAYED_WRITE_MAX, 0).remove(0).into(),
+            replays(1, MERGED_BYTES_MAX, 0).remove(0).into(),
             ReplayWrites { writes: replays(JOINT_WRITES_MAX, 1_000, 0) }.into(),
-            ReplayWrites { writes: replays(JOINT_WRITES_MAX, JOINT_WRITES_BYTES_MAX / JOINT_WRITES_MAX, SLICES_FROM) }
-                .into(),
+            ReplayWrites { writes: replays(JOINT_WRITES_MAX, MERGED_BYTES_MAX / JOINT_WRITES_MAX, SLICES_FROM) }.into(),
             Reserve {}.into(),
             Delegate { inos: many.clone() }.into(),
             DelegateLarge { dir }.into(),

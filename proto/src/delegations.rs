@@ -3,7 +3,7 @@
 use crate::bad::{BadMessage, Why};
 use crate::field::{Field, at_least, at_most, messages, need};
 use crate::v1;
-use baton_core::limits::{DELEGATED_AT_ONCE, JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, REPLAYED_WRITE_MAX};
+use baton_core::limits::{DELEGATED_AT_ONCE, JOINT_WRITES_MAX, MERGED_BYTES_MAX};
 use baton_core::meta::ops::{
     Delegate, DelegateLarge, Forward, GetTerms, GiveWay, Replay, ReplayWrites, Reserve, Return, WriteData,
 };
@@ -19,7 +19,9 @@ messages! {
     Return = v1::Return { dirs, others } if return_fits;
     GiveWay = v1::GiveWay {};
     GetTerms = v1::GetTerms {};
-    Terms = v1::Terms { lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range, has_joint_writes };
+    Terms = v1::Terms {
+        lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range, has_joint_writes, has_long_writes
+    };
 }
 
 fn delegate_fits(op: &Delegate) -> Result<(), BadMessage> {
@@ -27,7 +29,7 @@ fn delegate_fits(op: &Delegate) -> Result<(), BadMessage> {
 }
 
 fn replay_fits(op: &Replay) -> Result<(), BadMessage> {
-    at_most(op.merged as usize, REPLAYED_WRITE_MAX, "merged")
+    at_most(op.merged as usize, MERGED_BYTES_MAX, "merged")
 }
 
 fn joint_writes_fit(op: &ReplayWrites) -> Result<(), BadMessage> {
@@ -37,7 +39,7 @@ fn joint_writes_fit(op: &ReplayWrites) -> Result<(), BadMessage> {
         Op::Write(write) if replay.made.is_none() => Ok(write.data.size() as usize),
         _ => Err(Why::Order("only writes can be joined").at("writes")),
     });
-    at_most(lens.sum::<Result<usize, _>>()?, JOINT_WRITES_BYTES_MAX, "writes")
+    at_most(lens.sum::<Result<usize, _>>()?, MERGED_BYTES_MAX, "writes")
 }
 
 fn forward_fits(op: &Forward) -> Result<(), BadMessage> {
@@ -65,7 +67,7 @@ impl Field<Option<Box<v1::Command>>> for Box<Op> {
         };
         let mut op: Op = need(wire, "op")?;
         if let (Op::Write(write), Some(bytes)) = (&mut op, inline) {
-            at_most(bytes.len(), REPLAYED_WRITE_MAX, "inline")?;
+            at_most(bytes.len(), MERGED_BYTES_MAX, "inline")?;
             write.data = WriteData::Inline(bytes);
         }
         if op.is_about_delegations() {

@@ -76,6 +76,8 @@ pub struct Terms {
     pub has_copy_range: bool,
     /// Whether one command may repeat writes to several files.
     pub has_joint_writes: bool,
+    /// Whether a merged write may fill a whole slice.
+    pub has_long_writes: bool,
 }
 
 /// An entry of a listing. The caller adds `.` and `..` itself.

@@ -208,7 +208,7 @@ impl MountMachine {
         if let Some(request) = self.delegations.reserve(now) {
             self.journal.push(JOURNAL, Cred::ROOT, request);
         }
-        self.journal.may_join = self.delegations.lease.terms.has_joint_writes;
+        self.journal.merges_by(&self.delegations.lease.terms);
         self.journal.flush_if_due(now);
         while let Some(entry) = self.journal.next(|weight| self.session.commands().has_room(weight)) {
             let has_given_up = entry.call != JOURNAL && self.calls.get(entry.call).is_none();

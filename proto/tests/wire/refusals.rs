@@ -159,7 +159,7 @@ fn joint_writes_are_few_short_and_nothing_but_writes() {
             Write { ino: Ino(2), at: WriteAt::Offset(0), data: WriteData::Inline(zeros(len)), kill_suid: false }.into(),
         )
     };
-    let longest = vec![write(JOINT_WRITES_BYTES_MAX / 8); 8];
+    let longest = vec![write(MERGED_BYTES_MAX / 8); 8];
     for writes in [vec![write(1); JOINT_WRITES_MAX], longest] {
         assert_eq!(refused(ReplayWrites { writes: writes.clone() }), None);
         assert_eq!(refused(ReplayWrites { writes: [writes, vec![write(1)]].concat() }), at("op.ReplayWrites.writes"));

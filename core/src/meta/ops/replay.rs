@@ -1,5 +1,5 @@
 use super::write::{Write, WriteAt, WriteData};
-use crate::limits::REPLAYED_WRITE_MAX;
+use crate::limits::{MERGED_BYTES_MAX, REPLAYED_WRITE_MAX};
 use crate::meta::delegation::kept_with;
 use crate::meta::digest::WeakDigest;
 use crate::meta::value::{S_ISGID, S_ISUID, When};
@@ -34,7 +34,7 @@ impl Step for Replay {
 impl Replay {
     /// Runs the operation, at the mount or at a node. Returns its answer and the digest of its outcome.
     pub fn carry_out<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<(Answer, u64)> {
-        (txn.now, txn.reserved, txn.inline_max) = (self.stamp, self.made, REPLAYED_WRITE_MAX);
+        (txn.now, txn.reserved, txn.inline_max) = (self.stamp, self.made, MERGED_BYTES_MAX);
         // A mount's date may lag behind the one by which the object was changed last.
         txn.resets_ctime = false;
         let session = txn.session;

@@ -20,13 +20,13 @@ mod uploads;
 use super::call::CallId;
 use super::io::{Output, SliceFault};
 use super::under_way::JOURNAL;
-use crate::limits::{INLINE_WRITE_MAX, SESSION_WINDOW, SESSION_WINDOW_BYTES};
-use crate::meta::Op;
+use crate::limits::{INLINE_WRITE_MAX, REPLAYED_WRITE_MAX, SESSION_WINDOW, SESSION_WINDOW_BYTES};
 use crate::meta::ops::{Replay, ReplayWrites, WriteData};
+use crate::meta::{Op, Terms};
 use crate::types::{Cred, Ino, NodeId, SliceId};
 use bytes::Bytes;
 use changed::{Changed, Written};
-use pace::Pace;
+use pace::{Load, Pace};
 use std::collections::{BTreeSet, VecDeque};
 use tail::{Open, Tail};
 use uploads::{Upload, Uploads};
@@ -41,8 +41,9 @@ pub(super) struct Journal {
     unsent: VecDeque<Entry>,
     /// The writes after all those entries.
     tail: Tail,
-    /// Whether the nodes know joint writes.
-    pub(super) may_join: bool,
+    /// Whether the nodes know joint writes, and merged writes that fill a slice.
+    may_join: bool,
+    may_fill_slices: bool,
     uploads: Uploads,
     sent: VecDeque<Sent>,
     /// The positions of the last entry, the last one that no program waits for, the last due and the last applied one.
@@ -79,14 +80,6 @@ struct Sent {
     is_timed: bool,
 }
 
-/// The costs of a change that was made ahead, and the time of the program's call.
-#[derive(Clone, Copy, Default)]
-struct Load {
-    bytes: usize,
-    extra: usize,
-    since: u64,
-}
-
 impl Entry {
     fn set_data(&mut self, file: Ino, data: WriteData) {
         let mut ops = self.op.replays_mut().iter_mut().map(|replay| &mut *replay.op);
@@ -98,6 +91,11 @@ impl Entry {
 
 /// Entering.
 impl Journal {
+    /// Merges writes from now on as far as these terms allow.
+    pub(super) fn merges_by(&mut self, terms: &Terms) {
+        (self.may_join, self.may_fill_slices) = (terms.has_joint_writes, terms.has_long_writes);
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.pace.is_full(self.tail.count() + self.unsent.len() + self.sent.len() + self.surcharge(), self.bytes)
     }
@@ -126,7 +124,9 @@ impl Journal {
     }
 
     fn record_write(&mut self, write: Open) {
-        if !self.tail.takes(&write, if self.may_join { self.pace.joint_bytes_max() } else { 0 }) {
+        let bytes_max = self.pace.merged_bytes_max(write.since);
+        let file_max = if self.may_fill_slices { bytes_max } else { REPLAYED_WRITE_MAX };
+        if !self.tail.takes(&write, file_max, if self.may_join { bytes_max } else { 0 }) {
             self.close_tail();
         }
         self.bytes += write.len();
@@ -141,7 +141,7 @@ impl Journal {
         };
         self.bytes += bytes;
         self.extra += extra;
-        self.append(JOURNAL, cred, replay.into(), Load { bytes, extra, since: now });
+        self.append(JOURNAL, cred, replay.into(), self.pace.load(bytes, extra, now));
     }
 
     fn append(&mut self, call: CallId, cred: Cred, op: Op, load: Load) {
@@ -160,7 +160,7 @@ impl Journal {
     /// Makes one entry of these writes, and has the data of the long ones stored.
     fn enter_writes(&mut self, writes: Vec<Open>) {
         let Some(Open { cred, since, .. }) = writes.first() else { return };
-        let (cred, load) = (cred.clone(), Load { bytes: writes.iter().map(Open::len).sum(), extra: 0, since: *since });
+        let (cred, load) = (cred.clone(), self.pace.load(writes.iter().map(Open::len).sum(), 0, *since));
         let position = writes.iter().map(|write| write.position).max().unwrap_or(self.last);
         let (mut replays, mut missing_slices) = (Vec::new(), 0);
         for mut write in writes {
@@ -229,7 +229,7 @@ impl Journal {
             self.bytes -= sent.load.bytes;
             self.extra -= sent.load.extra;
             if sent.is_timed {
-                self.pace.applied(sent.load.bytes, now - sent.load.since);
+                self.pace.applied(sent.load, now);
             }
         }
         self.changed.forget_writes(self.applied);

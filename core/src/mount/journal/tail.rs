@@ -9,7 +9,7 @@
 //!   a1 b1 a2 b2   ->   [a1 a2, b1 b2]        one command with joint writes
 //! ```
 
-use crate::limits::{COMMANDS_MESSAGE_BYTES, INLINE_WRITE_MAX, JOINT_WRITES_MAX, REPLAYED_WRITE_MAX};
+use crate::limits::{COMMANDS_MESSAGE_BYTES, INLINE_WRITE_MAX, JOINT_WRITES_MAX};
 use crate::meta::Op;
 use crate::meta::ops::{Replay, Write, WriteAt, WriteData};
 use crate::types::{Cred, Ino};
@@ -91,10 +91,10 @@ impl Tail {
         self.files.iter().filter(|file| file.len > INLINE_WRITE_MAX).count()
     }
 
-    /// Whether this write may be the next one. `joint_max`: the most bytes of writes to several files.
-    pub(super) fn takes(&self, next: &Open, joint_max: usize) -> bool {
+    /// Whether this write may be the next one. The most bytes are `file_max` for one file, and `joint_max` for several.
+    pub(super) fn takes(&self, next: &Open, file_max: usize, joint_max: usize) -> bool {
         let fits = match self.files.iter().find(|file| file.ino == next.ino) {
-            Some(file) => self.writes[file.last].is_continued_by(next) && file.len + next.len <= REPLAYED_WRITE_MAX,
+            Some(file) => self.writes[file.last].is_continued_by(next) && file.len + next.len <= file_max,
             None => self.files.len() < JOINT_WRITES_MAX,
         };
         let bytes = self.files.iter().map(|file| file.len).sum::<usize>() + next.len;

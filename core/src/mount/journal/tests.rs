@@ -1,8 +1,7 @@
 use super::pace::{PAUSE_MIN_US, ROOM_FIRST};
 use super::*;
 use crate::limits::{
-    JOINT_WRITES_BYTES_MAX, JOINT_WRITES_MAX, JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX, REPLAYED_WRITE_MAX,
-    XATTR_VALUE_MAX,
+    JOINT_WRITES_MAX, JOURNAL_BYTES_MAX, JOURNAL_COMMANDS_MAX, MERGED_BYTES_MAX, REPLAYED_WRITE_MAX, XATTR_VALUE_MAX,
 };
 use crate::meta::ops::{CopyRange, Reserve, SetAttr, SetXattr, Write, WriteAt, XattrHow};
 use crate::meta::testing::SET_NOTHING;
@@ -139,7 +138,7 @@ fn only_replies_make_room_and_end_a_wait() {
 #[test]
 fn a_fast_link_makes_no_more_room_for_copies() {
     let (mut journal, to) = (Journal::default(), Ino(3));
-    (0..100).for_each(|_| journal.pace.applied(1 << 20, 0));
+    (0..100).for_each(|_| journal.pace.applied(journal.pace.load(1 << 20, 0, 0), 0));
     let copy = CopyRange { from: Ino(2), from_offset: 0, to, to_offset: 0, len: SESSION_WINDOW_BYTES as u64 / 4 };
     while !journal.is_full() {
         record(&mut journal, to, copy.clone());
@@ -161,7 +160,7 @@ fn copies_make_no_more_room_for_bytes() {
 /// Returns a journal that joins writes, on a link that has proven fast.
 fn joining() -> Journal {
     let mut journal = Journal { may_join: true, ..Journal::default() };
-    journal.pace.applied(JOURNAL_BYTES_MAX, 0);
+    journal.pace.applied(journal.pace.load(JOURNAL_BYTES_MAX, 0, 0), 0);
     journal
 }
 
@@ -199,7 +198,7 @@ fn writes_to_several_files_in_turns_become_one_command() {
 fn joint_writes_keep_their_bounds() {
     const PIECE: usize = 128 << 10;
     assert_eq!(in_turns(2, 16, PIECE), [[REPLAYED_WRITE_MAX; 2]; 2]);
-    assert_eq!(in_turns(8, 8, PIECE), [[JOINT_WRITES_BYTES_MAX / 8; 8]; 2]);
+    assert_eq!(in_turns(8, 8, PIECE), [[MERGED_BYTES_MAX / 8; 8]; 2]);
     assert_eq!(in_turns(JOINT_WRITES_MAX as u64, 2, 1), [[2; JOINT_WRITES_MAX]]);
     assert_eq!(in_turns(JOINT_WRITES_MAX as u64 + 1, 2, 1), [[1]; 2 * JOINT_WRITES_MAX + 2]);
     assert_eq!(in_turns(4, 2, 32 << 10), [[64 << 10; 4]]);
@@ -211,6 +210,28 @@ fn joint_writes_are_no_longer_than_a_single_one_until_the_link_has_proven_fast()
     let mut journal = Journal { may_join: true, ..Journal::default() };
     (0..16).for_each(|turn| write(&mut journal, 2 + turn % 2, turn / 2 * (128 << 10), 128 << 10));
     assert_eq!(Vec::from_iter(drain(&mut journal).iter().map(|entry| entry.load.bytes)), [REPLAYED_WRITE_MAX; 2]);
+}
+
+#[test]
+fn merged_writes_fill_a_slice_if_the_nodes_know_that_and_the_link_has_proven_fast() {
+    let lens = |mut journal: Journal| {
+        (0..5).for_each(|mib| write(&mut journal, 2, mib << 20, 1 << 20));
+        Vec::from_iter(drain(&mut journal).iter().map(|entry| entry.load.bytes >> 20))
+    };
+    assert_eq!(lens(Journal { may_fill_slices: true, ..joining() }), [4, 1]);
+    assert_eq!(lens(Journal { may_fill_slices: true, ..Journal::default() }), [1; 5]);
+    assert_eq!(lens(joining()), [1; 5]);
+}
+
+#[test]
+fn long_slices_are_stored_fewer_at_once() {
+    for (may_fill_slices, at_once) in [(false, 16), (true, 8)] {
+        let (mut journal, mut numbers, mut puts) = (Journal { may_fill_slices, ..joining() }, 1.., Vec::new());
+        (0..48).for_each(|mib| write(&mut journal, 2, mib << 20, 1 << 20));
+        journal.flush();
+        journal.upload(false, || SliceId { number: numbers.next().unwrap(), ..SLICE }, 0, &mut puts);
+        assert_eq!(puts.len(), at_once);
+    }
 }
 
 #[test]

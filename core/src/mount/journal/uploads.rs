@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The most slices that are being stored at once: half of a guest's usual quota of requests.
 const AT_ONCE: usize = 16;
+/// No further slice begins while so many bytes are being stored. The nodes keep them in memory.
+const BYTES_AT_ONCE: usize = 32 << 20;
 /// A slice that no node took is tried again after this long, until all attempts have failed for a while.
 const AGAIN_US: u64 = 200_000;
 const PATIENCE_US: u64 = 3_000_000;
@@ -40,9 +42,14 @@ impl Uploads {
         self.waiting.len() + self.begun.len()
     }
 
+    fn has_room(&self) -> bool {
+        let bytes = self.begun.values().map(|(upload, _)| upload.data.len());
+        self.begun.len() < AT_ONCE && bytes.sum::<usize>() < BYTES_AT_ONCE
+    }
+
     /// Begins to store the writes up to this position, as far as there is room, and repeats failed attempts.
     pub(super) fn begin(&mut self, up_to: u64, mut name: impl FnMut() -> SliceId, now: u64, out: &mut Vec<Output>) {
-        while self.begun.len() < AT_ONCE && self.waiting.front().is_some_and(|next| next.position <= up_to) {
+        while self.has_room() && self.waiting.front().is_some_and(|next| next.position <= up_to) {
             self.begun.extend(self.waiting.pop_front().map(|next| (name(), (next, Some(now)))));
         }
         for (id, (upload, due)) in &mut self.begun {

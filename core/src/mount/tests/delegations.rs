@@ -37,6 +37,7 @@ impl Script {
             has_locks: true,
             has_large: true,
             has_joint_writes: true,
+            has_long_writes: true,
             has_handover: true,
             has_copy_range: true,
         };

@@ -1,13 +1,13 @@
 //! Holds commands to the [delegations](crate::meta::delegation) in the state.
 
 use super::{Effect, Refusal, State};
-use crate::limits::{COVERS_MAX, SESSION_WINDOW_BYTES};
-use crate::meta::ops::Settle;
+use crate::limits::{COVERS_MAX, REPLAYED_WRITE_MAX, SESSION_WINDOW_BYTES};
+use crate::meta::ops::{Settle, Write, WriteData};
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
 use crate::protocol::{
     DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, JOINS_WRITES, REPLAYS_COPY_RANGE,
-    REVOKES_SOME,
+    REPLAYS_LONG_WRITES, REVOKES_SOME,
 };
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::Memo;
@@ -45,6 +45,11 @@ impl State {
         self.in_force >= Some(JOINS_WRITES)
     }
 
+    /// Whether the version in force lets a replayed write carry as many bytes as a slice.
+    pub(in crate::node) fn replays_long_writes(&self) -> bool {
+        self.in_force >= Some(REPLAYS_LONG_WRITES)
+    }
+
     /// Whether the version in force revokes delegations of sessions that are alive.
     pub(in crate::node) fn revokes_some(&self) -> bool {
         self.in_force >= Some(REVOKES_SOME)
@@ -52,7 +57,12 @@ impl State {
 
     /// Whether the version in force knows an operation.
     pub(in crate::node) fn knows(&self, op: &Op) -> bool {
+        let is_long = |part: &Op| match part {
+            Op::Write(Write { data: WriteData::Inline(bytes), .. }) => bytes.len() > REPLAYED_WRITE_MAX,
+            _ => false,
+        };
         match op {
+            _ if op.parts().any(is_long) => self.replays_long_writes(),
             Op::DelegateLarge(_) => self.delegates_large(),
             Op::GiveWay(_) => self.in_force >= Some(GIVES_WAY),
             Op::ReplayWrites(_) => self.joins_writes(),

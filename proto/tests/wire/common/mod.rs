@@ -173,20 +173,21 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
         ino().prop_map(Answer::Reserved),
         (attr(), blob(0, 200))
             .prop_map(|(attr, records)| Answer::Records { answer: Box::new(Answer::Attr(attr)), records }),
-        (any::<(u64, bool, bool, bool, bool, bool, bool)>(), stamp()).prop_map(
-            |((lasts, has_rules, has_locks, has_large, has_handover, has_copy_range, has_joint_writes), date)| {
-                Answer::Terms(Terms {
-                    lasts,
-                    date,
-                    has_rules,
-                    has_locks,
-                    has_large,
-                    has_handover,
-                    has_copy_range,
-                    has_joint_writes,
-                })
-            }
-        ),
+        (any::<u64>(), stamp(), any::<[bool; 7]>()).prop_map(|(lasts, date, has)| {
+            let [has_rules, has_locks, has_large, has_handover, has_copy_range, has_joint_writes, has_long_writes] =
+                has;
+            Answer::Terms(Terms {
+                lasts,
+                date,
+                has_rules,
+                has_locks,
+                has_large,
+                has_handover,
+                has_copy_range,
+                has_joint_writes,
+                has_long_writes,
+            })
+        }),
         blob(0, 200).prop_map(Answer::Xattr),
         blob(0, 200).prop_map(Answer::XattrNames),
         any::<[u64; 4]>().prop_map(|[inodes, allocated, total, free]| Answer::StatFs(StatFs {

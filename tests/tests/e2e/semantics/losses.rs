@@ -3,7 +3,7 @@
 use super::ahead::{PATIENCE, cluster_with_metrics, count_joint_writes, held_file, mount, signal_all};
 use baton_tests::harness::{
     Cluster, Dice, Mount, Net, Process, SmallDisk, baton, catch, eventually, folder, go_first, is_root,
-    number_from_env, ran_alone, sh, sized,
+    number_from_env, ran_alone, random, sh, sized,
 };
 use rustix::fs::{FlockOperation, OFlags, flock};
 use rustix::io::Errno;
@@ -290,6 +290,22 @@ fn disks_that_are_suddenly_full_lose_no_accepted_write() {
         let b = cluster.mount();
         assert_eq!(names.iter().map(|name| fs::read(b.path(name)).unwrap().len()).sum::<usize>(), accepted);
     }
+}
+
+/// A mount merges writes into whole slices once its link has proven fast.
+#[test]
+fn the_longest_merged_writes_go_through_the_log_if_no_disk_takes_their_slices() {
+    let Some(disk) = SmallDisk::new(3_300) else { return };
+    let cluster = Cluster::start_in(&["1", "2", "3"].map(|node| disk.path().join(node)));
+    let a = mount(&cluster.addresses(), "fsync,soft,timeout=60");
+    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
+    file.write_all(&vec![b'x'; 32 << 20]).and_then(|()| file.sync_all()).unwrap();
+    let (start, data) = (file.metadata().unwrap().len() as usize, random(1, 12 << 20));
+    disk.shrink_to(200);
+    // A busy machine may let the mount hear of the full disks first.
+    let accepted: usize = data.chunks(1 << 20).map_while(|piece| file.write(piece).ok()).sum();
+    file.sync_all().unwrap();
+    assert!(fs::read(cluster.mount().path("file")).unwrap()[start..] == data[..accepted]);
 }
 
 fn text(version: usize) -> String {

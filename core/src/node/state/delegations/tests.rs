@@ -1,4 +1,5 @@
 use super::*;
+use crate::limits::MERGED_BYTES_MAX;
 use crate::meta::locks::LockKind;
 use crate::meta::ops::*;
 use crate::meta::testing::{self, name};
@@ -110,6 +111,19 @@ fn a_replay_succeeds_on_a_file_with_too_many_covers() {
         assert_eq!(act(&mut state, HOLDER, replay), Some(Reply::Done(Answer::Done)));
     }
     assert!(is_crowded(&file(&state)));
+}
+
+#[test]
+fn a_replay_carries_a_whole_slice_once_all_nodes_know_that() {
+    let mut state = delegated();
+    apply(&mut state, Item::Raise(JOINS_WRITES));
+    let [usual, long] = [REPLAYED_WRITE_MAX, MERGED_BYTES_MAX]
+        .map(|len| Op::from(predicted(&state, Write { data: WriteData::Inline(vec![1; len].into()), ..write(0) })));
+    assert!(state.knows(&usual) && !state.knows(&long));
+    apply(&mut state, Item::Raise(REPLAYS_LONG_WRITES));
+    assert!(state.knows(&long));
+    assert_eq!(act(&mut state, HOLDER, long), Some(Reply::Done(Answer::Done)));
+    assert_eq!(file(&state).size, MERGED_BYTES_MAX as u64);
 }
 
 const SECOND: Ino = Ino(3);
