@@ -7,6 +7,18 @@ use baton_proto::SPEAKS;
 
 const NODE: NodeId = NodeId(2);
 
+/// Copies a file or a folder. A child process like `cp` would hold the locks of all other tests for a moment.
+fn copy_all(from: &Path, to: &Path) {
+    if from.is_file() {
+        fs::copy(from, to).unwrap();
+        return;
+    }
+    fs::create_dir(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        copy_all(&entry.path(), &to.join(entry.file_name()));
+    }
+}
+
 fn error(path: &Path) -> FolderError {
     DataFolder::open(path, NODE).unwrap_err()
 }
@@ -78,8 +90,7 @@ fn a_copied_folder_is_refused_until_somebody_says_that_it_was_moved() {
     // The kernel counts these times in ticks of some milliseconds. A copy that a person makes falls into a later tick.
     while made(&tempfile::tempfile_in(dir.path()).unwrap()) == made(&folder.lock) {}
     drop(folder);
-    let copied = std::process::Command::new("cp").arg("-a").args([&original, &copy]).status().unwrap();
-    assert!(copied.success());
+    copy_all(&original, &copy);
     assert!(matches!(error(&copy), FolderError::Copied { node: NODE, .. }));
     assert!(matches!(error(&copy), FolderError::Copied { .. }), "also when it is tried again");
     let renamed = dir.path().join("renamed");
