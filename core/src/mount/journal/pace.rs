@@ -33,7 +33,8 @@ pub(super) struct Pace {
     /// The bytes of all applied changes.
     carried: u64,
     /// The bytes that the link carries in [`MERGED_US`], and the time until which that counts.
-    proven: (u64, u64),
+    proven: u64,
+    proven_until: u64,
 }
 
 /// The costs of a change that was made ahead.
@@ -55,7 +56,8 @@ impl Default for Pace {
             bytes_max: ROOM_FIRST,
             commands_max: JOURNAL_COMMANDS_MAX,
             carried: 0,
-            proven: (0, 0),
+            proven: 0,
+            proven_until: 0,
         }
     }
 }
@@ -69,8 +71,7 @@ impl Pace {
     /// Returns the most bytes of merged writes. They are one message if no node takes slices, and the mount gives no
     /// other sign of life while the link carries that.
     pub(super) fn merged_bytes_max(&self, now: u64) -> usize {
-        let (bytes, until) = self.proven;
-        let proven = if now < until { bytes as usize } else { 0 };
+        let proven = if now < self.proven_until { self.proven as usize } else { 0 };
         proven.min(self.bytes_max / BATCHES).clamp(REPLAYED_WRITE_MAX, MERGED_BYTES_MAX)
     }
 
@@ -86,8 +87,8 @@ impl Pace {
         if load.bytes > 0 {
             // The room grows with a trickle too. Only the bytes that were applied while this change waited show a rate,
             // and a short burst shows little.
-            let bytes = (self.carried - load.carried) * MERGED_US / took.max(MERGED_US / 4);
-            self.proven = (bytes, now + RATE_LASTS_US);
+            self.proven = (self.carried - load.carried) * MERGED_US / took.max(MERGED_US / 4);
+            self.proven_until = now + RATE_LASTS_US;
         }
     }
 
