@@ -6,6 +6,7 @@ mod copies;
 mod delegations;
 mod locations;
 mod locks;
+mod losses;
 mod pages;
 mod patience;
 mod read_ahead;
