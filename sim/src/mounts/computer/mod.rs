@@ -2,20 +2,21 @@
 //!
 //! Only the mount steps the machine. So a function here returns the machine's next input, if there is one.
 
+mod mappings;
+mod notices;
+
 use super::mistakes::{kept_longer, really_kept};
 use super::shell::Shell;
 use crate::check::{Act, Saw};
-use crate::kernel::directories::{is_being_changed, is_locked, keeps_from_forgetting};
-use crate::kernel::{Kernel, Notice, Outcome, PageRead, PageReply};
+use crate::kernel::directories::{is_being_changed, is_locked};
+use crate::kernel::{Kernel, Outcome, PageRead, PageReply};
 use crate::names::{LOG, home_of};
 use crate::planted::Planted;
-use crate::programs::{
-    Held, Loop, Pending, Process, Store, as_fcntl, call_of, is_for_anyone, look_at, saw, write_back,
-};
+use crate::programs::{Held, Loop, Pending, Process, as_fcntl, call_of, is_for_anyone, look_at, saw};
 use crate::scene::{Event, Fault, Scene};
 use baton_core::meta::ops::GetAttr;
 use baton_core::meta::{Answer, Op};
-use baton_core::mount::{Call, CallId, Done, Forget, Handle, Input, Thread, Valid};
+use baton_core::mount::{Call, CallId, Done, Handle, Input, Thread, Valid};
 use baton_core::types::{Cred, Errno, Ino, Kind, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,67 +135,6 @@ impl Computer {
         }
         self.fenced += 1;
         self.fenced_at = scene.now;
-    }
-}
-
-/// The kernel's notices.
-impl Computer {
-    /// Makes the kernel forget an object that a request under way names, before anything else happens.
-    pub(super) fn forget_at_once(&mut self, scene: &Scene, ino: Ino) {
-        if scene.plan.planted != Some(Planted::KernelKeeps) {
-            self.kernel.forget_attr(ino);
-        }
-    }
-
-    /// Makes the kernel forget something. While the directory is locked, this is tried again and again.
-    pub(super) fn forget(&mut self, scene: &mut Scene, shell: &Shell, what: Forget) -> Option<Input> {
-        if keeps_from_forgetting(&what, self.acts_under_way()) {
-            scene.after(500, Event::Forget(self.mount, shell.incarnation(), what));
-            return None;
-        }
-        // A request for attributes keeps its object in the kernel, also within a read. Others may be evicted.
-        let asks = |act: &Act, object: Ino| match *act {
-            Act::Stat { ino } | Act::Mode { ino } | Act::Read { ino, .. } => ino == object,
-            _ => false,
-        };
-        let in_use = matches!(&what, Forget::Attr(ino) if self.acts_under_way().any(|act| asks(act, *ino)));
-        let evict = scene.rng.one_in(8);
-        let keeps = scene.plan.planted == Some(Planted::KernelKeeps)
-            || scene.plan.planted == Some(Planted::MadeNameKept) && self.kernel.has_just_made(&what);
-        let knew = keeps || self.kernel.forget(&what, in_use, evict);
-        Some(Input::Forgot { what, knew })
-    }
-
-    /// Takes a notice about pages.
-    pub(super) fn queue_notice(&mut self, scene: &mut Scene, shell: &Shell, what: Forget) {
-        self.kernel.pages.queue(what);
-        // Sometimes the machine is busy.
-        let longest = if scene.rng.one_in(4) { 20_000 } else { 300 };
-        let delay = scene.rng.range(10, longest);
-        scene.after(delay, Event::ForgetPages(self.mount, shell.incarnation()));
-    }
-
-    /// Handles the next notice about pages.
-    pub(super) fn forget_pages(&mut self, scene: &mut Scene, shell: &mut Shell) -> Option<Input> {
-        let machine = shell.machine_mut()?;
-        let keeps = match scene.plan.planted {
-            Some(Planted::MappedPagesKept) => self.kernel.pages.is_next_notice_about_a_mapped_file(),
-            planted => planted == Some(Planted::PagesKept),
-        };
-        match self.kernel.pages.handle_notice(|ino, part| machine.begin_to_forget(ino, part), keeps) {
-            Notice::Nothing => None,
-            Notice::Waits(file) => {
-                scene.after(500, Event::ForgetPages(self.mount, shell.incarnation()));
-                let at = self.processes.iter().position(|process| process.has_dirty_page_of(file))?;
-                scene.count("page written back for a notice");
-                self.write_back(scene, at)
-            }
-            Notice::Handled(what) => Some(Input::Forgot { what, knew: true }),
-        }
-    }
-
-    fn acts_under_way(&self) -> impl Iterator<Item = &Act> {
-        self.processes.iter().filter_map(|process| process.act_under_way())
     }
 }
 
@@ -542,49 +482,6 @@ impl Computer {
             scene.rng.range(pause / 10, pause * 2)
         };
         scene.after(pause, Event::Process(self.mount, shell.incarnation(), at));
-    }
-}
-
-/// Writes through mappings.
-impl Computer {
-    /// Has a process overwrite a page through a mapping, or fetch the page first. Another process then maps the file.
-    fn store(&mut self, scene: &mut Scene, shell: &Shell, at: usize, page: PageRead, held: Held) -> Option<Input> {
-        let (PageRead { ino, offset, len, .. }, id) = (page, scene.rng.next());
-        if !self.kernel.pages.is_locked(page) && self.kernel.pages.shown(page).is_none() {
-            let call = self.kernel.pages.fill(page);
-            self.processes[at].reads = Some(PageRead { fills: true, ..page });
-            return Some(self.begin(scene, at, Act::Read { ino, offset, len }, Some(held), Cred::ROOT, call));
-        }
-        if let Some(len) = self.kernel.pages.store(page, id) {
-            scene.count("page changed through a mapping");
-            self.begin_act(scene, at, Act::Write { ino, at: Some(offset), len, id }, Some(held));
-            self.processes[at].stores = Some(Store::Dirty);
-            if scene.rng.one_in(2) {
-                let reader = scene.rng.below(self.processes.len());
-                self.processes[reader].plan_to_map(ino);
-                scene.evidence.news = Some((self.mount, Act::Write { ino, at: Some(offset), len: 9, id: !id }));
-            }
-        }
-        let longest = if scene.rng.one_in(4) { 300_000 } else { 1_000 };
-        let pause = scene.rng.range(100, longest);
-        scene.after(pause, Event::Process(self.mount, shell.incarnation(), at));
-        None
-    }
-
-    /// Has a process call `msync`, if it has a dirty page.
-    fn sync_mapping(&mut self, scene: &mut Scene, shell: &Shell, at: usize) -> Option<Input> {
-        if self.processes[at].stores == Some(Store::Dirty) && shell.frozen_until() > scene.now {
-            scene.at(shell.frozen_until(), Event::Process(self.mount, shell.incarnation(), at));
-            return None;
-        }
-        self.write_back(scene, at)
-    }
-
-    fn write_back(&mut self, scene: &mut Scene, at: usize) -> Option<Input> {
-        let process = &mut self.processes[at];
-        *process.stores.as_mut().filter(|store| **store == Store::Dirty)? = Store::WritingBack;
-        let call = write_back(process.act_under_way()?)?;
-        Some(self.call(scene, at, Cred::ROOT, call))
     }
 }
 
