@@ -1,11 +1,13 @@
 use super::guardian;
 use super::secret::with_secret;
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
+
+const STOPS_WITHIN: Duration = Duration::from_secs(30);
 
 /// A process of the test's own, with its output in a file. The process is killed when this is dropped.
 pub struct Process {
@@ -78,15 +80,22 @@ impl Process {
         self.child.try_wait().expect("a child of ours").is_none()
     }
 
+    /// Sends a signal. After SIGSTOP it waits for all threads, which run on for milliseconds on a busy machine.
     pub fn signal(&self, signal: Signal) {
         let sent = kill_process(Pid::from_child(&self.child), signal);
         sent.unwrap_or_else(|error| panic!("{} cannot be signalled: {error}", self.name));
+        let started = Instant::now();
+        while signal == Signal::STOP && self.has_running_thread() {
+            assert!(started.elapsed() < STOPS_WITHIN, "{} does not stop", self.name);
+            std::thread::sleep(Duration::from_micros(200));
+        }
     }
 
-    /// Waits until all threads have stopped after a SIGSTOP. On a busy machine they run on for milliseconds.
-    pub fn wait_until_stopped(&self) {
-        let how = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        waitid(WaitId::Pid(Pid::from_child(&self.child)), how).expect("a child of ours");
+    /// Whether a thread is still to stop. One in state `D` may wait for a stopped mount, and stops as soon as it wakes.
+    fn has_running_thread(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.id())).into_iter().flatten().flatten();
+        let mut stats = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+        stats.any(|stat| stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['R', 'S'])))
     }
 
     /// Kills the process with SIGKILL, and returns when the process is gone.

@@ -83,8 +83,7 @@ fn run(patience: Duration, folder: &Path, lines: &str) -> Result<Outcome, String
         }
         if started.elapsed() > patience {
             late = Some(progress::of_group(child.id()));
-            let group = Pid::from_raw(child.id() as i32).expect("a process id");
-            let _ended_meanwhile = kill_process_group(group, Signal::KILL);
+            let _ended_meanwhile = kill_process_group(Pid::from_child(&child), Signal::KILL);
             // A program that waits in the kernel for a mount cannot be killed: it is left behind.
             pause = Duration::from_millis(500);
         }

@@ -37,9 +37,6 @@ pub(crate) fn held_file(cluster: &Cluster, mount: &Mount, name: &str, flags: OFl
 
 pub(super) fn signal_all(cluster: &mut Cluster, signal: Signal) {
     cluster.ids().into_iter().for_each(|id| cluster.process(id).signal(signal));
-    if signal == Signal::STOP {
-        cluster.ids().into_iter().for_each(|id| cluster.process(id).wait_until_stopped());
-    }
 }
 
 #[test]
