@@ -1,6 +1,7 @@
 //! Mounts that work ahead and end, fail or lose their nodes: a loss is rare, small and loud.
 
 use super::ahead::{PATIENCE, cluster_with_metrics, count_joint_writes, held_file, mount, signal_all};
+use baton_core::limits::MERGED_BYTES_MAX;
 use baton_tests::harness::{
     Cluster, Dice, Mount, Net, Process, SmallDisk, baton, catch, eventually, folder, go_first, is_root,
     number_from_env, ran_alone, random, sh, sized,
@@ -9,7 +10,7 @@ use rustix::fs::{FlockOperation, OFlags, flock};
 use rustix::io::Errno;
 use rustix::process::Signal;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Seek, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -295,17 +296,34 @@ fn disks_that_are_suddenly_full_lose_no_accepted_write() {
 /// A mount merges writes into whole slices once its link has proven fast.
 #[test]
 fn the_longest_merged_writes_go_through_the_log_if_no_disk_takes_their_slices() {
-    let Some(disk) = SmallDisk::new(3_300) else { return };
-    let cluster = Cluster::start_in(&["1", "2", "3"].map(|node| disk.path().join(node)));
-    let a = mount(&cluster.addresses(), "fsync,soft,timeout=60");
-    let mut file = held_file(&cluster, &a, "file", OFlags::empty());
-    file.write_all(&vec![b'x'; 32 << 20]).and_then(|()| file.sync_all()).unwrap();
-    let (start, data) = (file.metadata().unwrap().len() as usize, random(1, 12 << 20));
-    disk.shrink_to(200);
-    // A busy machine may let the mount hear of the full disks first.
-    let accepted: usize = data.chunks(1 << 20).map_while(|piece| file.write(piece).ok()).sum();
-    file.sync_all().unwrap();
-    assert!(fs::read(cluster.mount().path("file")).unwrap()[start..] == data[..accepted]);
+    let logs_a_whole_slice = |seed| {
+        let Some(disk) = SmallDisk::new(3_300) else { return true };
+        let cluster = Cluster::start_in(&["1", "2", "3"].map(|node| disk.path().join(node)));
+        let a = mount(&cluster.addresses(), "fsync,soft,timeout=60");
+        let (mut file, data) = (held_file(&cluster, &a, "file", OFlags::empty()), random(seed, 4 * MERGED_BYTES_MAX));
+        // The kernel passes whole MiB on only from the start of a page.
+        let data = &data[data.as_ptr().align_offset(4_096)..];
+        file.write_all(&vec![b'x'; 32 << 20]).and_then(|()| file.sync_all()).unwrap();
+        let start = file.metadata().unwrap().len() as usize;
+        disk.shrink_to(200);
+        if let Err(refusal) = file.write_all(data) {
+            assert_eq!(refusal.kind(), io::ErrorKind::StorageFull);
+        }
+        let accepted = file.stream_position().unwrap() as usize - start;
+        file.sync_all().unwrap();
+        assert!(fs::read(cluster.mount().path("file")).unwrap()[start..] == data[..accepted]);
+        let log = disk.path().join(cluster.leader().to_string()).join("log");
+        let mut segments = fs::read_dir(log).unwrap().flat_map(|file| fs::read(file.unwrap().path()));
+        segments.any(|segment| has_whole_slice_of(data, &segment))
+    };
+    // On a busy machine, the link may seem slow, or the mount may hear of the full disks first.
+    assert!((1..=10).any(logs_a_whole_slice));
+}
+
+/// Whether `bytes` have a piece of `data` that is as long as the longest merged write.
+fn has_whole_slice_of(data: &[u8], bytes: &[u8]) -> bool {
+    let mut pieces = data.windows(MERGED_BYTES_MAX).step_by(MERGED_BYTES_MAX / 4);
+    pieces.any(|piece| bytes.windows(piece.len()).any(|other| other[0] == piece[0] && other == piece))
 }
 
 fn text(version: usize) -> String {
