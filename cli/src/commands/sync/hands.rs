@@ -12,13 +12,13 @@ use baton_core::types::Errno;
 use baton_fs_mount::tree::Why;
 use std::fmt::Display;
 use std::io;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 pub(super) struct Hands {
     pub(super) here: Here,
     pub(super) there: There,
-    pub(super) journal: Journal,
+    pub(super) journal: Arc<Journal>,
 }
 
 /// The outcome of a step that was carried out.

@@ -2,9 +2,11 @@
 
 use super::aside::names_beside;
 use super::hidden::{Hidden, in_folder, last_of, staged};
+use super::journal::Journal;
 use super::late::Late;
 use super::location::{Location, errno};
-use super::place::Place;
+use super::marks::{Marks, modified};
+use super::place::{Place, open_itself};
 use super::plan::{Below, Body, Side, Thing};
 use super::rules::Rules;
 use baton_core::meta::ops::RenameHow;
@@ -18,21 +20,20 @@ use std::io::{self, Seek};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 const FORGOTTEN_AFTER_SECS: i64 = 24 * 3600;
-/// The longest tick of the kernel's clock, that of 100 Hz, in nanoseconds. Before Linux 6.13, all changes of a file
-/// within one tick have the same time.
-const TICK: i64 = 10_000_000;
 
 pub(super) struct Here {
     pub(super) root: PathBuf,
+    pub(super) marks: Marks,
     late: Late,
 }
 
 impl Here {
-    pub(super) fn new(root: PathBuf) -> Here {
-        Here { root, late: Late::default() }
+    pub(super) fn new(root: PathBuf, journal: Arc<Journal>) -> Here {
+        Here { root, marks: Marks(journal), late: Late::default() }
     }
 
     /// Returns the full path, for messages and watches. Files are reached by [`Self::place`].
@@ -49,12 +50,16 @@ impl Here {
         path.strip_prefix(&self.root).ok().map(|below| below.as_os_str().as_bytes().to_vec())
     }
 
-    /// Opens a file, unless its name leads to another one by now.
+    /// Opens a file in order to send or compare it, unless its name leads to another one by now.
     pub(super) fn open(&self, path: &[u8], thing: &Thing) -> io::Result<Option<File>> {
         let Some(file) = gone_is_none(self.place(path).and_then(|place| place.open(OFlags::RDONLY)))? else {
             return Ok(None);
         };
-        Ok((identity(&file.metadata()?) == thing.id).then_some(file))
+        if identity(&file.metadata()?) != thing.id {
+            return Ok(None);
+        }
+        self.marks.learn(&file)?;
+        Ok(Some(file))
     }
 
     /// Gives new names to files that programs wrote to after the files were replaced or removed. With `all`, files that
@@ -144,10 +149,25 @@ impl Here {
             if is_part(&below) {
                 self.remove_forgotten(&about, &below);
             } else if !rules.skip(&below, about.is_dir()) {
-                found.extend(thing(&about, &entry.path())?.map(|thing| (below, thing)));
+                found.extend(self.thing(&about, &entry.path())?.map(|thing| (below, thing)));
             }
         }
         Ok(found)
+    }
+
+    fn thing(&self, about: &Metadata, at: &Path) -> io::Result<Option<Thing>> {
+        let (time, body) = if about.is_dir() {
+            (0, if is_mount_point(at) { Body::MountPoint } else { Body::Folder })
+        } else if about.is_file() {
+            let mark = self.marks.of(about, || open_itself(at, OFlags::RDONLY))?;
+            (modified(about), Body::File { size: about.len(), mark })
+        } else if about.is_symlink() {
+            let Some(target) = gone_is_none(fs::read_link(at))? else { return Ok(None) };
+            (modified(about), Body::Link(target.into_os_string().into_vec()))
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(Thing { id: identity(about), mode: (about.mode() & 0o777) as u16, time, body }))
     }
 
     /// Removes a hidden file that a killed run left behind. A newer one stays, because another command may be at work
@@ -186,34 +206,9 @@ fn is_mount_point(folder: &Path) -> bool {
     about.is_ok_and(|about| about.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
-fn thing(about: &Metadata, at: &Path) -> io::Result<Option<Thing>> {
-    let nanos = about.mtime().saturating_mul(1_000_000_000).saturating_add(about.mtime_nsec());
-    let (time, body) = if about.is_dir() {
-        (0, if is_mount_point(at) { Body::MountPoint } else { Body::Folder })
-    } else if about.is_file() {
-        // Only a time that the kernel has set can come again with the next change. A fetched file has the tree's time.
-        let is_stamped = (about.ctime(), about.ctime_nsec()) == (about.mtime(), about.mtime_nsec());
-        let mark = if is_stamped { mark(nanos, jiff::Timestamp::now()) } else { nanos };
-        (nanos, Body::File { size: about.len(), mark })
-    } else if about.is_symlink() {
-        let Some(target) = gone_is_none(fs::read_link(at))? else { return Ok(None) };
-        (nanos, Body::Link(target.into_os_string().into_vec()))
-    } else {
-        return Ok(None);
-    };
-    Ok(Some(Thing { id: identity(about), mode: (about.mode() & 0o777) as u16, time, body }))
-}
-
-/// Returns the time of the last change, if the next change will have another time. Otherwise returns a mark that no
-/// later look finds again.
-fn mark(changed: i64, now: jiff::Timestamp) -> i64 {
-    let now = i64::try_from(now.as_nanosecond()).unwrap_or(i64::MAX);
-    if (0..TICK).contains(&now.saturating_sub(changed)) { -now } else { changed }
-}
-
 impl Location for Here {
     fn look(&self, path: &[u8]) -> Result<Option<Thing>, Why> {
-        let found = self.place(path).and_then(|place| thing(&place.metadata()?, place.path()));
+        let found = self.place(path).and_then(|place| self.thing(&place.metadata()?, place.path()));
         Ok(gone_is_none(found)?.flatten())
     }
 
@@ -239,10 +234,16 @@ impl Location for Here {
             _ => RenameFlags::NOREPLACE,
         };
         let (from, to) = (self.place(from)?, self.place(to)?);
+        let before = [from.metadata(), to.metadata()];
         match renameat_with(CWD, from.path(), CWD, to.path(), flags) {
             // Some file systems know neither flag. There, nobody else may write in the meantime.
             Err(rustix::io::Errno::INVAL) => plainly(from.path(), to.path(), how)?,
             outcome => outcome.map_err(io::Error::from)?,
+        }
+        for (before, after) in before.iter().zip([to.metadata(), from.metadata()]) {
+            if let (Ok(before), Ok(after)) = (before, after) {
+                self.marks.touched(before, &after)?;
+            }
         }
         // The journal will say that the name is there. If a power cut took it away, that would pass for a removal.
         Ok(to.sync_folder()?)
@@ -264,7 +265,7 @@ impl Location for Here {
         let about = place.metadata()?;
         // A file that this process may not read is not held open.
         let file = if about.is_file() { place.open(OFlags::RDONLY).ok() } else { None };
-        if thing(&about, place.path())?.is_none_or(|found| !hidden.knows(&found)) {
+        if self.thing(&about, place.path())?.is_none_or(|found| !hidden.knows(&found)) {
             return Ok(Some(now));
         }
         match self.remove(&now, about.is_dir()) {
@@ -289,7 +290,10 @@ impl Location for Here {
     }
 
     fn set_mode(&self, path: &[u8], mode: u16) -> Result<(), Why> {
-        Ok(self.place(path)?.set_mode(mode)?)
+        let place = self.place(path)?;
+        let before = place.metadata()?;
+        place.set_mode(mode)?;
+        Ok(place.metadata().map_or(Ok(()), |after| self.marks.touched(&before, &after))?)
     }
 }
 
@@ -310,23 +314,18 @@ fn plainly(from: &Path, to: &Path, how: RenameHow) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::marks::TICK;
     use super::*;
 
-    #[test]
-    fn a_file_that_changed_just_now_counts_as_changed_at_the_next_look() {
-        let at = |nanos: i64| jiff::Timestamp::from_nanosecond(nanos.into()).unwrap();
-        let changed = 1_000 * TICK;
-        assert_ne!(mark(changed, at(changed + 1)), mark(changed, at(changed + 2)));
-        assert_ne!(mark(changed, at(changed + TICK - 1)), mark(changed, at(changed + TICK)));
-        assert_eq!(mark(changed, at(changed + TICK)), changed);
-        assert_eq!(mark(changed, at(changed - 1)), changed, "a time in the future");
+    fn here_in(root: &Path) -> Here {
+        Here::new(root.to_owned(), Journal::in_memory())
     }
 
     /// Otherwise the file would be sent back, and would replace one that a program is still writing in the tree.
     #[test]
     fn a_file_that_was_fetched_right_after_its_change_does_not_count_as_changed_here() {
         let root = tempfile::tempdir().unwrap();
-        let (here, file) = (Here::new(root.path().to_owned()), File::create(root.path().join("log")).unwrap());
+        let (here, file) = (here_in(root.path()), File::create(root.path().join("log")).unwrap());
         file.set_modified(std::time::SystemTime::now()).unwrap();
         assert_eq!(here.look(b"log").unwrap(), here.look(b"log").unwrap());
     }
@@ -335,7 +334,7 @@ mod tests {
     fn a_hidden_file_is_found_though_its_folder_was_renamed() {
         let folder = std::env::temp_dir().join(format!("baton-hidden-{}", std::process::id()));
         fs::create_dir_all(folder.join("new/in")).unwrap();
-        let here = Here::new(folder.clone());
+        let here = here_in(&folder);
         let hidden = Hidden { on: Side::Here, at: staged(b"old/in/a"), name: b"old/in/a".to_vec(), known: Vec::new() };
         assert_eq!(here.discard(&hidden).unwrap(), None);
         let now = [b"new/in/", last_of(&hidden.at)].concat();
@@ -350,7 +349,7 @@ mod tests {
         fs::write(outside.path().join("secret"), "").unwrap();
         symlink(outside.path(), root.path().join("d")).unwrap();
         fs::write(root.path().join("file"), "").unwrap();
-        let here = Here::new(root.path().to_owned());
+        let here = here_in(root.path());
         assert_eq!(here.look(b"d/secret").unwrap(), None);
         let mut found = BTreeMap::new();
         here.walk_into(b"d", &Rules::read(root.path(), &[]).unwrap(), &mut found).unwrap();
@@ -383,7 +382,7 @@ mod tests {
         use std::io::Write;
         let folder = std::env::temp_dir().join(format!("baton-late-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
-        let here = Here::new(folder.clone());
+        let here = here_in(&folder);
         for name in ["written", "left"] {
             fs::write(folder.join(name), "old").unwrap();
         }

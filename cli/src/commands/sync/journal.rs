@@ -7,22 +7,24 @@
 //! step: both sides are compared there, and nothing is removed.
 //!
 //! The file also says what a run had begun: the things that it hid ([`Hidden`]), and its session with the cluster. If
-//! the run was killed, the next one settles those things and ends the session.
+//! the run was killed, the next one settles those things and ends the session. Further records have the checksums of
+//! local files ([`Known`]).
 
 use super::hidden::Hidden;
-use super::plan::{Below, Pair, Side};
+use super::marks::Known;
+use super::plan::{Below, Pair, Side, States, Thing};
 use crate::failure::Failure;
 use crate::poison::unpoisoned;
 use baton_proto::checksum::crc32c;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
 
 /// The version of the file's format, which increases when an older program could misunderstand a newer file.
-const FORMAT: u32 = 3;
+const FORMAT: u32 = 4;
 
 /// The two folders that a journal belongs to. If one of them was replaced by another folder of the same name, the
 /// journal says nothing about the new one.
@@ -46,6 +48,8 @@ enum Record {
     HidesNoMore(Side, Below),
     /// No pair names a file any more that an earlier step removed.
     ForgotDoomed,
+    /// The local file with this id had this state.
+    Knows(u64, Known),
 }
 
 /// The content of a journal: everything that is known of earlier runs.
@@ -53,6 +57,7 @@ enum Record {
 pub(super) struct Past {
     pub(super) last: BTreeMap<Below, Pair>,
     pub(super) begun: Begun,
+    known: HashMap<u64, Known>,
     records: usize,
     /// The length of the file up to the first damaged record, in bytes.
     pub(super) len: u64,
@@ -69,7 +74,7 @@ pub(super) struct Begun {
 impl Begun {
     fn take_in(&mut self, record: Record) {
         match record {
-            Record::InStep(..) => {}
+            Record::InStep(..) | Record::Knows(..) => {}
             Record::Speaks(session) => self.session = Some(session),
             Record::Hides(hidden) => {
                 self.doomed.extend(hidden.known.last().map(|old| (hidden.on, old.id)));
@@ -89,6 +94,7 @@ impl Past {
             match record {
                 Record::InStep(path, Some(pair)) => _ = past.last.insert(path, pair),
                 Record::InStep(path, None) => _ = past.last.remove(&path),
+                Record::Knows(id, known) => _ = past.known.insert(id, known),
                 record => past.begun.take_in(record),
             }
             past.records += 1;
@@ -99,7 +105,8 @@ impl Past {
 
     /// Whether a run can append to this file. Otherwise the file is written anew.
     fn is_worth_keeping(&self) -> bool {
-        self.len > 0 && (self.records <= 2 * self.last.len() || !self.begun.doomed.is_empty())
+        let of_use = self.last.len() + self.known.len().min(self.last.len());
+        self.len > 0 && (self.records <= 2 * of_use || !self.begun.doomed.is_empty())
     }
 }
 
@@ -112,6 +119,7 @@ pub(super) struct Journal {
 struct Writing {
     file: Box<dyn Write + Send>,
     begun: Begun,
+    known: HashMap<u64, Known>,
 }
 
 impl Journal {
@@ -143,7 +151,13 @@ impl Journal {
 
     /// Returns a journal that continues `past` in a file.
     pub(super) fn after(past: &Past, file: impl Write + Send + 'static) -> Journal {
-        Journal { writing: Mutex::new(Writing { file: Box::new(file), begun: past.begun.clone() }), _lock: None }
+        let writing = Writing { file: Box::new(file), begun: past.begun.clone(), known: past.known.clone() };
+        Journal { writing: Mutex::new(writing), _lock: None }
+    }
+
+    #[cfg(test)]
+    pub(super) fn in_memory() -> std::sync::Arc<Journal> {
+        Journal::after(&Past::default(), Vec::new()).into()
     }
 
     fn writing(&self) -> MutexGuard<'_, Writing> {
@@ -164,6 +178,25 @@ impl Journal {
     /// Records that both sides have this pair under a name from now on, or nothing.
     pub(super) fn note(&self, path: &[u8], pair: Option<&Pair>) -> io::Result<()> {
         self.append(Record::InStep(path.to_vec(), pair.cloned()))
+    }
+
+    /// Returns the last recorded state of a local file.
+    pub(super) fn known(&self, id: u64) -> Option<Known> {
+        self.writing().known.get(&id).copied()
+    }
+
+    pub(super) fn knows(&self, id: u64, known: Known) -> io::Result<()> {
+        let mut writing = self.writing();
+        writing.known.insert(id, known);
+        record(&mut writing.file, &Record::Knows(id, known))
+    }
+
+    /// Forgets the local files that are gone, once they are the majority.
+    pub(super) fn forget_files_outside(&self, States { last, here, .. }: &States) {
+        let known = &mut self.writing().known;
+        if known.len() > 2 * last.len().max(here.len()) {
+            *known = known_of(last.values().map(|pair| &pair.here).chain(here.values()), known).collect();
+        }
     }
 
     /// Records the session with the cluster. Has to be called before the session's first change.
@@ -200,6 +233,14 @@ impl Journal {
     }
 }
 
+/// Returns the recorded states of these local files, with their ids.
+fn known_of<'t>(
+    files: impl Iterator<Item = &'t Thing>,
+    known: &HashMap<u64, Known>,
+) -> impl Iterator<Item = (u64, Known)> {
+    files.filter_map(|file| Some((file.id, *known.get(&file.id)?)))
+}
+
 /// Writes the file anew, with only the records that are of use.
 fn anew(path: &Path, whose: &Whose, past: &Past) -> io::Result<BufWriter<File>> {
     let fresh = path.with_extension("new");
@@ -208,7 +249,9 @@ fn anew(path: &Path, whose: &Whose, past: &Past) -> io::Result<BufWriter<File>> 
     let speaks = past.begun.session.map(Record::Speaks);
     let hides = past.begun.hidden.values().cloned().map(Record::Hides);
     let in_step = past.last.iter().map(|(path, pair)| Record::InStep(path.clone(), Some(pair.clone())));
-    speaks.into_iter().chain(hides).chain(in_step).try_for_each(|one| record(&mut file, &one))?;
+    let knows = known_of(past.last.values().map(|pair| &pair.here), &past.known);
+    let knows = knows.map(|(id, known)| Record::Knows(id, known));
+    speaks.into_iter().chain(hides).chain(knows).chain(in_step).try_for_each(|one| record(&mut file, &one))?;
     file.flush()?;
     file.get_ref().sync_data()?;
     fs::rename(&fresh, path)?;
@@ -243,7 +286,7 @@ fn next<'b>(bytes: &mut &'b [u8]) -> Option<&'b [u8]> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::plan::{Body, Thing};
+    use super::super::plan::Body;
     use super::*;
 
     #[test]

@@ -18,6 +18,7 @@ mod hidden;
 mod journal;
 mod late;
 mod location;
+mod marks;
 mod news;
 mod pass;
 mod place;
@@ -56,6 +57,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::channel;
 use there::There;
 
@@ -156,7 +158,8 @@ impl SyncCommand {
         }
         let rules = Rules::read(&root, &self.exclude)?;
         let options = Options { rules, way: self.way(), is_dry: self.dry_run, ids: (id, dir.0) };
-        let hands = Hands { here: Here::new(root), there: There::new(connected, path, dir), journal };
+        let journal = Arc::new(journal);
+        let hands = Hands { here: Here::new(root, journal.clone()), there: There::new(connected, path, dir), journal };
         let mut engine = Engine::new(hands, past.last, options, Box::new(Printed::new(self.json, self.is_share)));
         let outcome = self.keep_in_step(&mut engine, News { heard, hearing, excluded: &self.exclude });
         news::keep_late(&mut engine, true)?;
@@ -204,6 +207,7 @@ impl SyncCommand {
         let mut is_first = true;
         loop {
             let all = engine.work()?;
+            engine.sides.journal.forget_files_outside(&engine.states);
             if interrupt::came() {
                 return interrupted;
             }

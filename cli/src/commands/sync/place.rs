@@ -37,15 +37,13 @@ impl Place {
         &self.path
     }
 
-    /// Opens the object itself, and not the target of a link. Does not wait for the writer of a pipe.
     pub(super) fn open(&self, flags: OFlags) -> io::Result<File> {
-        let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        Ok(open(&self.path, flags, Mode::empty())?.into())
+        open_itself(&self.path, flags)
     }
 
     /// Creates a file that only this user can read.
     pub(super) fn create(&self) -> io::Result<File> {
-        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         Ok(open(&self.path, flags, Mode::RUSR | Mode::WUSR)?.into())
     }
 
@@ -76,6 +74,11 @@ impl Place {
             outcome => outcome,
         }
     }
+}
+
+/// Opens the object itself, and not the target of a link. Does not wait for the writer of a pipe.
+pub(super) fn open_itself(path: &Path, flags: OFlags) -> io::Result<File> {
+    Ok(open(path, flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?.into())
 }
 
 fn path_of(open: &impl AsRawFd) -> PathBuf {

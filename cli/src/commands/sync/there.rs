@@ -276,7 +276,7 @@ impl There {
         let (to, modified) = (staged(path), Stamp::from_nanos(thing.time.into()));
         let (dir, name) = self.location(&to)?;
         // If the transfer of a long file broke off, it goes on where it was.
-        let part = part_name(Some(&name_of(path)?), (here.at(path), thing.id, thing.time));
+        let part = part_name(Some(&name_of(path)?), (here.at(path), thing.id, thing.time, here.marks.sum(thing.id)));
         let stored = self.tree().store((dir, &name), &part, &file, (thing.mode, modified), |_| {});
         match stored {
             Err(why) if errno(&why) == Some(Errno::ESTALE) => return Ok(Err(Overtaken)),
@@ -314,6 +314,7 @@ impl There {
         into.set_modified(moment(thing.time))?;
         // Without this, a failure of the machine could leave an empty file, which would count as a change.
         into.sync_data()?;
+        here.marks.learn(&into)?;
         Ok(Ok(()))
     }
 

@@ -217,6 +217,29 @@ fn changes_made_while_it_did_not_run_follow_and_none_is_lost() {
 }
 
 #[test]
+fn an_edit_that_keeps_size_and_time_is_sent_and_other_changes_of_the_inode_send_nothing() {
+    let kept = Kept::new();
+    let edit = |files: &str, text: &str| {
+        sh(&kept.here, &format!("for f in {files}; do t=$(stat -c %y $f); echo {text} > $f; touch -d \"$t\" $f; done"))
+    };
+    sh(&kept.here, "for f in sent compared both removed moved; do echo old > $f; done; touch -d 2020-01-01 *");
+    sh(&kept.there, "echo old > fetched; echo old > compared");
+    kept.once(&[]);
+    edit("sent compared fetched both removed", "new");
+    sh(&kept.here, "mv moved renamed; chmod 600 renamed");
+    sh(&kept.there, "echo theirs > both; rm removed");
+    let inode = sh(&kept.there, "stat -c %i moved");
+    kept.once(&[]);
+    assert_eq!(kept.are_same(), Ok(()));
+    assert_eq!(sh(&kept.there, "cat sent compared fetched removed both?* both"), "new\n".repeat(5) + "theirs\n");
+    assert_eq!(sh(&kept.there, "stat -c %i renamed"), inode);
+    assert_eq!(kept.once(&[]), "", "nothing is left to do");
+    let _sync = kept.start(&[]);
+    edit("sent renamed", "two");
+    eventually_ok(SOON, || kept.are_same());
+}
+
+#[test]
 fn a_change_is_heard_of_in_a_folder_that_links_lead_to() {
     let kept = Kept::new();
     sh(&kept.here, "for n in $(seq 12); do mkdir real$n; ln -s real$n link$n; done");

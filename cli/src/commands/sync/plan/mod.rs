@@ -82,7 +82,8 @@ pub(super) struct Thing {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Body {
     Folder,
-    /// `mark` changes whenever the bytes do. It is the time of a local file, and the version of a file in the tree.
+    /// `mark` changes whenever the bytes do. A local file has it from [`marks`](super::marks), and a file in the tree has
+    /// its version.
     File {
         size: u64,
         mark: i64,

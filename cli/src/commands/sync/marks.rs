@@ -1,0 +1,210 @@
+//! Gives each local file a mark that changes whenever its bytes do.
+//!
+//! The time of modification is not enough, because editors of tags and `cp -p` set it back. The inode's time of change
+//! cannot be set back, but a rename or a `chmod` changes it too. So the journal has a [`Known`] state of each file
+//! that was sent, fetched or compared:
+//!
+//! ```text
+//!   same size and both times  --> the known mark
+//!   only another inode time   --> read the file --> same checksum: the known mark
+//!   anything else             --> a new mark
+//! ```
+//! Invariant: a file that cannot be read for that counts as changed, so no step removes or replaces it.
+
+use super::here::identity;
+use super::journal::Journal;
+use baton_proto::checksum::crc32c_append;
+use serde::{Deserialize, Serialize};
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::Arc;
+
+/// The longest tick of the kernel's clock, that of 100 Hz, in nanoseconds. Before Linux 6.13, all changes of a file
+/// within one tick have the same time.
+pub(super) const TICK: i64 = 10_000_000;
+const READ_AT_ONCE: u64 = 256 << 10;
+
+/// A state of a file, with the checksum of its bytes and its mark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Known {
+    state: State,
+    sum: u32,
+    mark: i64,
+}
+
+/// The size of a file, and its times in nanoseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct State {
+    size: u64,
+    modified: i64,
+    changed: i64,
+}
+
+impl State {
+    fn of(about: &Metadata) -> State {
+        State { size: about.len(), modified: modified(about), changed: nanos(about.ctime(), about.ctime_nsec()) }
+    }
+
+    fn has_size_and_time_of(&self, other: State) -> bool {
+        (self.size, self.modified) == (other.size, other.modified)
+    }
+
+    /// Whether the next write may leave this state as it is. A fetched file has the tree's time, which the kernel does
+    /// not give it again.
+    fn may_recur(&self, now: i64) -> bool {
+        self.changed == self.modified && (0..TICK).contains(&now.saturating_sub(self.changed))
+    }
+
+    /// Returns the mark of bytes without a checksum. `is_edited`: the file had other bytes, perhaps with the same time.
+    fn new_mark(&self, is_edited: bool, now: i64) -> i64 {
+        match is_edited {
+            // No later look finds this mark again.
+            _ if self.may_recur(now) => -now,
+            true => self.modified.wrapping_add(self.changed),
+            false => self.modified,
+        }
+    }
+}
+
+pub(super) struct Marks(pub(super) Arc<Journal>);
+
+impl Marks {
+    /// Returns the mark of a file. Calls `open` only if the bytes have to decide.
+    pub(super) fn of(&self, about: &Metadata, open: impl FnOnce() -> io::Result<File>) -> io::Result<i64> {
+        let (id, state, now) = (identity(about), State::of(about), now());
+        let Some(known) = self.0.known(id) else { return Ok(state.new_mark(false, now)) };
+        if known.state == state {
+            return Ok(known.mark);
+        }
+        let is_it = |file: &File| file.metadata().is_ok_and(|about| identity(&about) == id);
+        let read = || open().ok().filter(is_it).and_then(|file| checksum(&file, state.size).ok());
+        let edited = state.new_mark(true, now);
+        let Some(sum) = state.has_size_and_time_of(known.state).then(read).flatten() else { return Ok(edited) };
+        let mark = if sum == known.sum { known.mark } else { edited };
+        if !state.may_recur(now) {
+            self.0.knows(id, Known { state, sum, mark })?;
+        }
+        Ok(mark)
+    }
+
+    /// Returns the last recorded checksum of a file.
+    pub(super) fn sum(&self, id: u64) -> Option<u32> {
+        self.0.known(id).map(|known| known.sum)
+    }
+
+    /// Records the bytes of a file that is about to be in step. Its mark stays the same.
+    pub(super) fn learn(&self, file: &File) -> io::Result<()> {
+        let about = file.metadata()?;
+        let (id, state) = (identity(&about), State::of(&about));
+        if state.may_recur(now()) {
+            return Ok(());
+        }
+        let mark = self.of(&about, || file.try_clone())?;
+        if self.0.known(id).is_some_and(|known| known.state == state) {
+            return Ok(());
+        }
+        self.0.knows(id, Known { state, sum: checksum(file, state.size)?, mark })
+    }
+
+    /// Notes a rename or a `chmod` by this process, so that the next look need not read the file.
+    pub(super) fn touched(&self, before: &Metadata, after: &Metadata) -> io::Result<()> {
+        let (id, state) = (identity(after), State::of(after));
+        let is_current = |known: &Known| known.state == State::of(before) && state.has_size_and_time_of(known.state);
+        let known = self.0.known(id).filter(|known| identity(before) == id && is_current(known));
+        known.map_or(Ok(()), |known| self.0.knows(id, Known { state, ..known }))
+    }
+}
+
+/// Returns the checksum of a file's first bytes, and leaves its offset alone.
+fn checksum(file: &File, size: u64) -> io::Result<u32> {
+    let (mut buffer, mut at, mut sum) = (vec![0; size.min(READ_AT_ONCE) as usize], 0, 0);
+    while at < size {
+        match file.read_at(&mut buffer, at)? {
+            0 => break,
+            len => (at, sum) = (at + len as u64, crc32c_append(sum, &buffer[..len])),
+        }
+    }
+    Ok(sum)
+}
+
+pub(super) fn modified(about: &Metadata) -> i64 {
+    nanos(about.mtime(), about.mtime_nsec())
+}
+
+fn nanos(secs: i64, nanos: i64) -> i64 {
+    secs.saturating_mul(1_000_000_000).saturating_add(nanos)
+}
+
+fn now() -> i64 {
+    i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::{Duration, UNIX_EPOCH};
+
+    /// Changes a file's inode, and sets its time of modification back.
+    fn change(file: &File, text: &str) {
+        std::thread::sleep(Duration::from_nanos(TICK as u64));
+        file.write_all_at(text.as_bytes(), 0).and_then(|()| file.set_modified(UNIX_EPOCH)).unwrap();
+    }
+
+    fn learnt() -> (Marks, File) {
+        let (marks, file) = (Marks(Journal::in_memory()), tempfile::tempfile().unwrap());
+        change(&file, "old");
+        marks.learn(&file).unwrap();
+        (marks, file)
+    }
+
+    fn mark(marks: &Marks, file: &File, is_readable: bool) -> i64 {
+        let open = || if is_readable { file.try_clone() } else { Err(io::ErrorKind::PermissionDenied.into()) };
+        marks.of(&file.metadata().unwrap(), open).unwrap()
+    }
+
+    #[test]
+    fn a_file_that_changed_just_now_counts_as_changed_at_the_next_look() {
+        let changed = 1_000 * TICK;
+        let mark = |after| State { size: 0, modified: changed, changed }.new_mark(false, changed + after);
+        assert_ne!(mark(1), mark(2));
+        assert_ne!(mark(TICK - 1), mark(TICK));
+        assert_eq!(mark(TICK), changed);
+        assert_eq!(mark(-1), changed, "a time in the future");
+    }
+
+    #[test]
+    fn each_edit_that_keeps_size_and_time_gives_a_new_mark_and_learning_keeps_it() {
+        let (marks, file) = learnt();
+        let mut seen = vec![mark(&marks, &file, true)];
+        for text in ["one", "two", "old"] {
+            change(&file, text);
+            let edited = mark(&marks, &file, true);
+            assert!(!seen.contains(&edited), "{text}");
+            marks.learn(&file).unwrap();
+            assert_eq!(mark(&marks, &file, false), edited);
+            seen.push(edited);
+        }
+    }
+
+    #[test]
+    fn the_same_bytes_keep_their_mark_after_one_successful_read() {
+        let (marks, file) = learnt();
+        let first = mark(&marks, &file, false);
+        change(&file, "old");
+        assert_eq!([false, true, false].map(|reads| mark(&marks, &file, reads) == first), [false, true, true]);
+    }
+
+    #[test]
+    fn an_own_rename_costs_no_read_and_hides_no_earlier_edit() {
+        for (text, is_same) in [(None, true), (Some("new"), false)] {
+            let (marks, file) = learnt();
+            let first = mark(&marks, &file, false);
+            text.inspect(|text| change(&file, text));
+            let before = file.metadata().unwrap();
+            change(&file, "");
+            marks.touched(&before, &file.metadata().unwrap()).unwrap();
+            assert_eq!(mark(&marks, &file, false) == first, is_same);
+        }
+    }
+}
