@@ -2,10 +2,11 @@
 
 use super::aside::names_beside;
 use super::hidden::{Hidden, in_folder, last_of, staged};
+use super::inode::{identity, modified};
 use super::journal::Journal;
 use super::late::Late;
 use super::location::{Location, errno};
-use super::marks::{Marks, modified};
+use super::marks::Marks;
 use super::place::{Place, open_itself};
 use super::plan::{Below, Body, Side, Thing};
 use super::rules::Rules;
@@ -21,7 +22,6 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 const FORGOTTEN_AFTER_SECS: i64 = 24 * 3600;
 
@@ -193,13 +193,6 @@ fn gone_is_none<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// Returns a number that no other object of this file system ever has. An inode number is not enough: the next file
-/// gets it as soon as one is removed.
-pub(super) fn identity(about: &Metadata) -> u64 {
-    let born = about.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
-    about.ino() ^ born.map_or(0, |born| born.as_nanos() as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15)
-}
-
 /// Whether something is mounted on a folder. Kernels before 5.8 do not say.
 fn is_mount_point(folder: &Path) -> bool {
     let about = statx(CWD, folder, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty());
@@ -314,7 +307,7 @@ fn plainly(from: &Path, to: &Path, how: RenameHow) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::marks::TICK;
+    use super::super::inode::TICK;
     use super::*;
 
     fn here_in(root: &Path) -> Here {

@@ -11,7 +11,7 @@
 //! local files ([`Known`]).
 
 use super::hidden::Hidden;
-use super::marks::Known;
+use super::inode::Known;
 use super::plan::{Below, Pair, Side, States, Thing};
 use crate::failure::Failure;
 use crate::poison::unpoisoned;

@@ -11,62 +11,17 @@
 //! ```
 //! Invariant: a file that cannot be read for that counts as changed, so no step removes or replaces it.
 
-use super::here::identity;
+use super::inode::{Known, State, identity};
 use super::journal::Journal;
 use baton_proto::checksum::crc32c_append;
-use serde::{Deserialize, Serialize};
 use std::fs::{File, Metadata};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-/// The longest tick of the kernel's clock, that of 100 Hz, in nanoseconds. Before Linux 6.13, all changes of a file
-/// within one tick have the same time.
-pub(super) const TICK: i64 = 10_000_000;
 const READ_AT_ONCE: u64 = 256 << 10;
 
-/// A state of a file, with the checksum of its bytes and its mark.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Known {
-    state: State,
-    sum: u32,
-    mark: i64,
-}
-
-/// The size of a file, and its times in nanoseconds since 1970.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct State {
-    size: u64,
-    modified: i64,
-    changed: i64,
-}
-
-impl State {
-    fn of(about: &Metadata) -> State {
-        State { size: about.len(), modified: modified(about), changed: nanos(about.ctime(), about.ctime_nsec()) }
-    }
-
-    fn has_size_and_time_of(&self, other: State) -> bool {
-        (self.size, self.modified) == (other.size, other.modified)
-    }
-
-    /// Whether the next write may leave this state as it is. A fetched file has the tree's time, which the kernel does
-    /// not give it again.
-    fn may_recur(&self, now: i64) -> bool {
-        self.changed == self.modified && (0..TICK).contains(&now.saturating_sub(self.changed))
-    }
-
-    /// Returns the mark of bytes without a checksum. `is_edited`: the file had other bytes, perhaps with the same time.
-    fn new_mark(&self, is_edited: bool, now: i64) -> i64 {
-        match is_edited {
-            // No later look finds this mark again.
-            _ if self.may_recur(now) => -now,
-            true => self.modified.wrapping_add(self.changed),
-            false => self.modified,
-        }
-    }
-}
-
+/// The marks of the files that a journal knows.
 pub(super) struct Marks(pub(super) Arc<Journal>);
 
 impl Marks {
@@ -128,20 +83,13 @@ fn checksum(file: &File, size: u64) -> io::Result<u32> {
     Ok(sum)
 }
 
-pub(super) fn modified(about: &Metadata) -> i64 {
-    nanos(about.mtime(), about.mtime_nsec())
-}
-
-fn nanos(secs: i64, nanos: i64) -> i64 {
-    secs.saturating_mul(1_000_000_000).saturating_add(nanos)
-}
-
 fn now() -> i64 {
     i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::inode::TICK;
     use super::*;
     use std::time::{Duration, UNIX_EPOCH};
 
@@ -161,16 +109,6 @@ mod tests {
     fn mark(marks: &Marks, file: &File, is_readable: bool) -> i64 {
         let open = || if is_readable { file.try_clone() } else { Err(io::ErrorKind::PermissionDenied.into()) };
         marks.of(&file.metadata().unwrap(), open).unwrap()
-    }
-
-    #[test]
-    fn a_file_that_changed_just_now_counts_as_changed_at_the_next_look() {
-        let changed = 1_000 * TICK;
-        let mark = |after| State { size: 0, modified: changed, changed }.new_mark(false, changed + after);
-        assert_ne!(mark(1), mark(2));
-        assert_ne!(mark(TICK - 1), mark(TICK));
-        assert_eq!(mark(TICK), changed);
-        assert_eq!(mark(-1), changed, "a time in the future");
     }
 
     #[test]

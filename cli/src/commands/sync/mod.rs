@@ -15,6 +15,7 @@ mod hands;
 mod heard;
 mod here;
 mod hidden;
+mod inode;
 mod journal;
 mod late;
 mod location;
@@ -148,7 +149,7 @@ impl SyncCommand {
         let hearing = if self.runs_on() { Some(heard::hear_here(&root, tell.clone())?) } else { None };
         let there = bytes(&path);
         heard::hear_there(connected.addresses.clone(), there.clone(), connected.name.clone(), tell)?;
-        let id = here::identity(&about);
+        let id = inode::identity(&about);
         let whose = Whose { cluster: cluster_of(&connected)?, here: (root.clone(), id), there: (there, dir.0) };
         let (journal, past) = Journal::open(&self.state_file(&whose)?, &whose)?;
         if let Some((session, nonce)) = past.begun.session {
