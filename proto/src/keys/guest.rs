@@ -3,8 +3,8 @@
 use super::file::{self, KeyError};
 use super::pair::{Pair, random};
 use super::text;
+use aws_lc_rs::digest::{SHA256, digest};
 use baton_core::types::{PublicKey, TicketHash};
-use ring::digest::{SHA256, digest};
 use std::fmt;
 use std::path::Path;
 use std::str::FromStr;

@@ -1,9 +1,8 @@
 //! Ed25519 key pairs, in the forms that TLS needs.
 
+use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use baton_core::types::PublicKey;
-use ring::hkdf::{HKDF_SHA256, Salt};
-use ring::rand::{SecureRandom, SystemRandom};
-use rustls::crypto::ring::sign::any_eddsa_type;
+use rustls::crypto::aws_lc_rs::sign::any_eddsa_type;
 use rustls::sign::CertifiedKey;
 use std::sync::Arc;
 
@@ -39,6 +38,18 @@ pub(crate) fn public_key_in(der: &[u8]) -> Option<PublicKey> {
 
 pub(super) fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("Linux has a source of random numbers");
+    aws_lc_rs::rand::fill(&mut bytes).expect("Linux has a source of random numbers");
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Guests have stored the keys that earlier builds derived. OpenSSL has computed this one.
+    #[test]
+    fn the_key_of_a_secret_is_the_same_in_every_build() {
+        let public = data_encoding::HEXLOWER.encode(&Pair::derive(&[7; 32], "cluster key").public);
+        assert_eq!(public, "3f6bd3c95799da12e00626191f30454ff82462119b9eece8937192c1fc7e36ca");
+    }
 }

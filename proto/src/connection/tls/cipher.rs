@@ -5,9 +5,10 @@
 //! ```
 //! Invariant: each nonce is used once, because a key lives and dies with its sequence number.
 
-use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use rustls::crypto::cipher::{self, Iv, OutboundChunks, make_tls13_aad};
 use rustls::{ConnectionTrafficSecrets, ContentType, Error, InvalidMessage, PeerMisbehaved};
+use std::borrow::Cow;
 
 pub(super) const HEADER: usize = 5;
 pub(super) const DATA_MAX: usize = 1 << 14;
@@ -38,6 +39,22 @@ pub(super) fn whole_record(bytes: &[u8]) -> Result<Option<usize>, Error> {
     }
 }
 
+/// Returns the contents of a record in one piece. They are copied only if they lie in several buffers.
+fn joined<'c>(contents: &OutboundChunks<'c>) -> Cow<'c, [u8]> {
+    let (chunks, mut start) = match *contents {
+        OutboundChunks::Single(all) => return all.into(),
+        OutboundChunks::Multiple { chunks, start, .. } => (chunks, start),
+    };
+    for chunk in chunks {
+        if let Some(all) = chunk.get(start..start + contents.len()) {
+            return all.into();
+        }
+        let Some(later) = start.checked_sub(chunk.len()) else { break };
+        start = later;
+    }
+    contents.to_vec().into()
+}
+
 impl Cipher {
     pub(super) fn new((sequence, secret): (u64, ConnectionTrafficSecrets)) -> Result<Cipher, Error> {
         let ConnectionTrafficSecrets::Aes128Gcm { key, iv } = secret else {
@@ -56,11 +73,8 @@ impl Cipher {
     pub(super) fn seal(&mut self, typ: ContentType, contents: OutboundChunks<'_>, to: &mut Vec<u8>) {
         let (header, nonce) = (make_tls13_aad(contents.len() + TRAILER), self.next_nonce());
         to.extend(header);
-        let body = to.len();
-        contents.copy_to_vec(to);
-        to.push(typ.into());
-        let tag = self.key.seal_in_place_separate_tag(nonce, Aad::from(header), &mut to[body..]);
-        to.extend(tag.expect("only a message of gigabytes is refused").as_ref());
+        let sealed = self.key.seal_out_of_place_append(nonce, Aad::from(header), &joined(&contents), &[typ.into()], to);
+        sealed.expect("only a message of gigabytes is refused");
     }
 
     /// Decrypts the [`whole_record`] that lies from `at` to the end of the buffer. Its contents land at the start.
@@ -70,5 +84,21 @@ impl Cipher {
         let padded = self.key.open_within(nonce, Aad::from(header), buffer, body..).map_err(|_| Error::DecryptError)?;
         let len = padded.iter().rposition(|byte| *byte != 0).ok_or(PeerMisbehaved::IllegalTlsInnerPlaintext)?;
         Ok((padded[len].into(), &padded[..len]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_contents_in_several_buffers_are_copied() {
+        let all = OutboundChunks::new(&[b"012", b"", b"3456", b"7"]);
+        for (start, end) in (0..=8).flat_map(|end| (0..end).map(move |start| (start, end))) {
+            let joined = joined(&all.split_at(end).0.split_at(start).1);
+            assert_eq!(*joined, b"01234567"[start..end]);
+            let crosses = [3, 7].iter().any(|border| (start + 1..end).contains(border));
+            assert_eq!(matches!(joined, Cow::Owned(_)), crosses, "{start}..{end}");
+        }
     }
 }

@@ -15,7 +15,7 @@ use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// The most bytes of one side's handshake. With raw keys it has less than a kilobyte.
+/// The most bytes of one side's handshake. With raw keys it has less than 2 KiB.
 const HANDSHAKE_MAX: usize = 16 << 10;
 /// The most records of one side. rustls may look through all of them again for each new one.
 const RECORDS_MAX: usize = 32;

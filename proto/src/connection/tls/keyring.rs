@@ -10,7 +10,7 @@ use crate::keys::{Pair, fingerprint, public_key_in};
 use baton_core::types::PublicKey;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
-use rustls::crypto::ring::{cipher_suite, kx_group};
+use rustls::crypto::aws_lc_rs::{cipher_suite, default_provider, kx_group};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -21,12 +21,11 @@ use rustls::{
 };
 use std::sync::{Arc, LazyLock};
 
-#[allow(deprecated, reason = "ring has no post-quantum key exchange; SECURITY.md says so")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     let cipher_suites = vec![cipher_suite::TLS13_AES_128_GCM_SHA256];
-    // The provider would prefer P-384, which takes milliseconds.
-    let kx_groups = vec![kx_group::X25519];
-    Arc::new(CryptoProvider { cipher_suites, kx_groups, ..rustls::crypto::ring::default_provider() })
+    // The first exchange also withstands quantum computers. Older builds have only the second one.
+    let kx_groups = vec![kx_group::X25519MLKEM768, kx_group::X25519];
+    Arc::new(CryptoProvider { cipher_suites, kx_groups, ..default_provider() })
 });
 
 /// One side's own keys and the cluster's public keys, the newest last.
@@ -35,6 +34,7 @@ pub(crate) struct Keyring {
     own: Vec<Pair>,
     pub(crate) cluster: Vec<PublicKey>,
     hints: Vec<DistinguishedName>,
+    provider: Arc<CryptoProvider>,
 }
 
 fn hint(key: &PublicKey) -> DistinguishedName {
@@ -43,12 +43,12 @@ fn hint(key: &PublicKey) -> DistinguishedName {
 
 impl Keyring {
     pub(crate) fn new(own: Vec<Pair>, cluster: Vec<PublicKey>) -> Arc<Keyring> {
-        Arc::new(Keyring { own, hints: cluster.iter().map(hint).collect(), cluster })
+        Arc::new(Keyring { own, hints: cluster.iter().map(hint).collect(), cluster, provider: PROVIDER.clone() })
     }
 
     pub(super) fn connector(self: Arc<Self>) -> (Arc<ClientConfig>, ServerName<'static>) {
         let name = self.cluster.iter().map(|key| fingerprint(key) + ".").collect::<String>() + "baton";
-        let mut config = ClientConfig::builder_with_provider(PROVIDER.clone())
+        let mut config = ClientConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("the cipher suite is one of TLS 1.3")
             .dangerous()
@@ -60,7 +60,7 @@ impl Keyring {
     }
 
     pub(crate) fn acceptor(self: Arc<Self>) -> Arc<ServerConfig> {
-        let mut config = ServerConfig::builder_with_provider(PROVIDER.clone())
+        let mut config = ServerConfig::builder_with_provider(self.provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("the cipher suite is one of TLS 1.3")
             .with_client_cert_verifier(self.clone())
@@ -181,6 +181,19 @@ mod tests {
             assert_eq!(shake(other, one).await, Some(used[0].public));
         }
         assert_eq!(shake(old, new).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_build_with_only_x25519_connects_on_either_side() {
+        let own = Secret::random().pairs();
+        let new = || Keyring::new(own.clone(), vec![own[0].public]);
+        let provider =
+            Arc::new(CryptoProvider { kx_groups: vec![kx_group::X25519], ..CryptoProvider::clone(&PROVIDER) });
+        let old = Arc::new(Keyring { provider, ..Arc::into_inner(new()).unwrap() });
+        for (client, node) in [(old.clone(), new()), (new(), old)] {
+            let (near, far) = tokio::io::duplex(1 << 16);
+            tokio::try_join!(connect(near, client), accept(far, node.acceptor())).unwrap();
+        }
     }
 
     /// Every guest knows the cluster's public key.

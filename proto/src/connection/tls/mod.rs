@@ -3,8 +3,8 @@
 //! ```text
 //!   `keyring` --settings--> `handshake` --traffic keys--> `records` with a `cipher` each way <--bytes--> `stream`
 //! ```
-//! rustls runs the handshake and derives every key. It hands the keys over as it does for the kernel's TLS, and ring
-//! encrypts the records in this module's buffers. So a sender copies a byte once, and a receiver of bulk data not at all
+//! rustls runs the handshake and derives every key. It hands the keys over as it does for the kernel's TLS, and AWS-LC
+//! encrypts the records. Bulk data is encrypted straight from the sender's buffer, and decrypted in the receiver's
 //! (docs/decisions, the records of TLS). The tests run this module against rustls's own stream.
 
 mod cipher;

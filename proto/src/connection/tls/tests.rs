@@ -8,9 +8,9 @@ use crate::keys::Secret;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
-use rustls::ContentType;
 use rustls::client::ClientConnectionData;
 use rustls::server::ServerConnectionData;
+use rustls::{ContentType, NamedGroup};
 use std::io::{ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ async fn both_sides_talk_to_rustls_over_narrow_and_wide_sockets() {
         let ((here, there), (config, name)) = (duplex(width), keys.clone().connector());
         let client = TlsConnector::from(config).connect(name, there);
         let ((_, mut ours), mut theirs) = try_join!(accept(here, keys.clone().acceptor()), client).unwrap();
-        assert_eq!(theirs.get_ref().1.negotiated_key_exchange_group().unwrap().name(), rustls::NamedGroup::X25519);
+        assert_eq!(theirs.get_ref().1.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519MLKEM768);
         for _ in 0..2 {
             theirs.get_mut().1.refresh_traffic_keys().unwrap();
             carries(&mut theirs, &mut ours, 1).await;
