@@ -66,6 +66,7 @@ struct Silence {
 impl Watched {
     pub(super) fn new(stream: TcpStream, limits: Limits) -> io::Result<Watched> {
         stream.set_nodelay(true)?;
+        stop_pacing_if_local(&stream);
         let socket = rustix::fs::fstat(&stream)?.st_ino;
         let look = Box::pin(sleep(limits.ping_after));
         Ok(Watched {
@@ -182,6 +183,16 @@ impl AsyncWrite for Watched {
     }
 }
 
+/// Gives a connection within this machine the simplest congestion control, which every kernel has. There is no link to
+/// protect, and BBR would set a timer for each packet.
+fn stop_pacing_if_local(stream: &TcpStream) {
+    if let (Ok(here), Ok(there)) = (stream.local_addr(), stream.peer_addr())
+        && (here.ip() == there.ip() || there.ip().to_canonical().is_loopback())
+    {
+        let _stays_slower = rustix::net::sockopt::set_tcp_congestion(stream, "reno");
+    }
+}
+
 /// Returns the number of bytes written to a socket that the other side has not acknowledged, or 0 if the kernel's
 /// tables cannot be read.
 ///
@@ -249,6 +260,11 @@ mod tests {
         assert_eq!(unacknowledged_in(table, 4711), Some(0x1f000));
         assert_eq!(unacknowledged_in(table, 911), Some(0));
         assert_eq!(unacknowledged_in(table, 1), None);
+    }
+
+    #[tokio::test]
+    async fn a_connection_within_the_machine_is_not_paced() {
+        assert_eq!(rustix::net::sockopt::tcp_congestion(&pair().await.0.stream).unwrap(), "reno");
     }
 
     #[tokio::test]
