@@ -49,7 +49,7 @@ mod types;
 
 pub use access::{MEBIBYTES_MIN, QUOTA_MAX, Standing};
 pub use addressee::Addressee;
-pub use attachment::{attach_data, detach_data};
+pub use attachment::{attach_data, attach_put, detach_data, receive_put};
 pub use bad::{BadMessage, Why};
 pub use changes::WatchRequest;
 pub use packed::ListingForm;

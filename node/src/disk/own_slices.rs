@@ -8,7 +8,7 @@
 //! Readers give up sooner: see [`Slices::get`](crate::slices::Slices::get).
 
 use super::room::Room;
-use crate::storage::slices::{ScrubPosition, Scrubbed, Stats};
+use crate::storage::slices::{Buffer, ScrubPosition, Scrubbed, Stats};
 use crate::storage::{Cache, SliceError, SliceStore};
 use crate::unpoisoned::unpoisoned;
 use baton_core::limits::DISK_RESERVE;
@@ -108,6 +108,10 @@ impl OwnSlices {
             Ok(crc32c(whole.data()))
         };
         self.act(&self.reads, sum).await
+    }
+
+    pub(crate) fn memory_for(&self, len: usize) -> Option<Buffer> {
+        self.store.memory_for(len)
     }
 
     pub(crate) async fn put(&self, id: SliceId, data: Summed, cache: Cache) -> Result<(), SliceFault> {

@@ -65,6 +65,7 @@ impl Services {
         let mut porter = Porter::new(self.mount.node.clone(), &me);
         let taken = connection::incoming(port, socket, LIMITS, &me)
             .filter_map(move |(from, arrival)| porter.take(from, arrival).map(std::io::Result::Ok));
+        let own = self.slices.own.clone();
         let routes = Routes::new(AccessServer::new(self.access).max_decoding_message_size(ACCESS_MESSAGE_MAX))
             .add_service(MountServer::new(self.mount).max_decoding_message_size(MESSAGE_MAX))
             .add_service(PeersServer::new(self.peers).max_decoding_message_size(MESSAGE_MAX))
@@ -75,7 +76,7 @@ impl Services {
         let served = connection::server(LIMITS)
             .max_concurrent_streams(STREAMS_MAX)
             .http2_max_header_list_size(HEADERS_MAX)
-            .serve_with_incoming_shutdown(Door(routes.prepare()), taken, async {
+            .serve_with_incoming_shutdown(Door { routes: routes.prepare(), own }, taken, async {
                 let _stopped = stop.await;
             })
             .await;

@@ -6,7 +6,7 @@ use crate::slices::Slices;
 use crate::storage::Cache;
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_proto::v1::{self, slices_server};
-use baton_proto::{GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem, detach_data};
+use baton_proto::{GetSlice, Placed, PutSlice, SliceBytes, SliceFailure, SliceProblem, attach_put, detach_data};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -16,7 +16,7 @@ const UNDER_WAY_MAX: usize = 64;
 
 pub(crate) struct SlicesService {
     identity: Identity,
-    own: Arc<OwnSlices>,
+    pub(super) own: Arc<OwnSlices>,
     slices: Arc<Slices>,
     meter: Arc<Meter>,
     puts: Semaphore,
@@ -41,7 +41,7 @@ impl slices_server::Slices for SlicesService {
     async fn put(&self, request: Request<v1::PutSlice>) -> Result<Response<v1::Placed>, Status> {
         self.identity.must_be_meant(&request)?;
         let caller = Caller::of(request.extensions())?;
-        let PutSlice { id, data, replica_only, file } = PutSlice::try_from(request.into_inner())?;
+        let PutSlice { id, data, replica_only, file } = PutSlice::try_from(attach_put(request))?;
         if let Role::Limited(account) = &caller.role
             && (replica_only || !self.slices.is_open_to(account.who, id))
         {

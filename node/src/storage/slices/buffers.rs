@@ -18,8 +18,9 @@ pub(super) const BUFFER: usize = SLICE_MAX + HUGE_PAGE;
 pub(super) struct Buffers(Arc<Mutex<Vec<MmapMut>>>);
 
 /// A buffer that goes back when it is dropped. It still has the bytes of its last use.
-pub(super) struct Buffer {
+pub(crate) struct Buffer {
     memory: Option<MmapMut>,
+    used: Range<usize>,
     home: Buffers,
 }
 
@@ -31,7 +32,16 @@ impl Buffers {
 
     pub(super) fn take(&self) -> Option<Buffer> {
         let memory = unpoisoned(self.0.lock()).pop()?;
-        Some(Buffer { memory: Some(memory), home: Buffers(self.0.clone()) })
+        let start = memory.as_ptr().addr().wrapping_neg() % HUGE_PAGE;
+        Some(Buffer { memory: Some(memory), used: start..start + BUFFER, home: Buffers(self.0.clone()) })
+    }
+}
+
+impl Buffer {
+    /// Returns this buffer without its first bytes, and with this length.
+    pub(super) fn narrowed(mut self, skipped: usize, len: usize) -> Buffer {
+        self.used = self.used.start + skipped..self.used.start + skipped + len;
+        self
     }
 }
 
@@ -41,22 +51,15 @@ pub(super) fn has_huge_pages() -> bool {
     setting.is_ok_and(|setting| !setting.contains("[never]"))
 }
 
-fn aligned(memory: &[u8]) -> Range<usize> {
-    let start = memory.as_ptr().addr().wrapping_neg() % HUGE_PAGE;
-    start..start + BUFFER
-}
-
 impl AsRef<[u8]> for Buffer {
     fn as_ref(&self) -> &[u8] {
-        self.memory.as_ref().map_or(&[], |memory| &memory[aligned(memory)])
+        self.memory.as_ref().map_or(&[], |memory| &memory[self.used.clone()])
     }
 }
 
 impl AsMut<[u8]> for Buffer {
     fn as_mut(&mut self) -> &mut [u8] {
-        let Some(memory) = &mut self.memory else { return &mut [] };
-        let range = aligned(memory);
-        &mut memory[range]
+        self.memory.as_mut().map_or(&mut [], |memory| &mut memory[self.used.clone()])
     }
 }
 

@@ -9,23 +9,27 @@
 use super::buffers::{Buffer, Buffers};
 use super::location::{ALIGN, Location};
 use super::read::{blocks_in_record, checked_part};
-use super::record::{self, BLOCK, room};
+use super::record::{self, BLOCK};
 use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
 use baton_proto::Summed;
 use bytes::Bytes;
 use rustix::fs::{Mode, OFlags};
+use rustix::io::pwritev;
 use std::collections::HashMap;
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSlice, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+const PAGE: usize = ALIGN as usize;
 /// The shortest slice, or range of one, for direct I/O.
 pub(super) const DIRECT_MIN: u32 = 256 * 1024;
 /// The most ranges that direct reads keep in memory at once. A mount reads eight of them ahead.
 pub(super) const READS_MAX: usize = 12;
+/// The most slices that arrive in aligned memory at once. Further ones are copied before they are written.
+pub(super) const ARRIVALS_MAX: usize = 8;
 /// The most slices in each half of [`Recent`]. They stand for 8 GiB at least.
 const RECENT_MAX: usize = 32 * 1024;
 
@@ -38,6 +42,12 @@ pub enum Cache {
     Bypass,
 }
 
+/// Returns memory for a long slice that is arriving. It is aligned like the slice's record, so [`write`] need not copy it.
+pub(super) fn memory_for(len: usize, buffers: &Buffers) -> Option<Buffer> {
+    let is_long = (DIRECT_MIN as usize..=SLICE_MAX).contains(&len);
+    Some(is_long.then(|| buffers.take())??.narrowed(record::data_start(len as u32) as usize, len))
+}
+
 /// Writes adjacent records that fit into one buffer, from this offset on.
 pub(super) fn write<'d>(
     path: &Path,
@@ -46,17 +56,36 @@ pub(super) fn write<'d>(
     buffers: &Buffers,
 ) -> io::Result<()> {
     let (file, mut buffer) = (open(path, OFlags::WRONLY)?, buffers.take().ok_or(io::ErrorKind::OutOfMemory)?);
-    let (memory, mut end) = (buffer.as_mut(), 0);
+    let (mut free, mut pieces) = (buffer.as_mut(), Vec::new());
     for (id, location, data) in records {
-        let padded = end + room(location.len) as usize;
-        for part in [&record::encode(id, location, data.sums())[..], data.data()] {
-            memory[end..][..part.len()].copy_from_slice(part);
-            end += part.len();
-        }
-        memory[end..padded].fill(0);
-        end = padded;
+        let header = record::encode(id, location, data.sums());
+        let [first, pages, last] = around_pages(data.data(), header.len());
+        pieces.extend([padded(&[&header, first], &mut free), pages, padded(&[last], &mut free)].map(IoSlice::new));
     }
-    file.write_all_at(&memory[..end], offset)
+    pieces.retain(|piece| !piece.is_empty());
+    let all = pieces.iter().map(|piece| piece.len()).sum();
+    if pwritev(file, &pieces, offset)? == all { Ok(()) } else { Err(io::ErrorKind::WriteZero.into()) }
+}
+
+/// Splits a record's data around the whole pages that can be written from where they lie. Data that is not aligned like
+/// its record has none.
+fn around_pages(data: &[u8], header: usize) -> [&[u8]; 3] {
+    let is_aligned = data.as_ptr().addr() % PAGE == header;
+    let (first, rest) = data.split_at(if is_aligned { data.len().min(PAGE - header) } else { data.len() });
+    let (pages, last) = rest.split_at(rest.len() / PAGE * PAGE);
+    [first, pages, last]
+}
+
+/// Copies parts into the first free pages, fills the last one with zeros, and returns these pages.
+fn padded<'m>(parts: &[&[u8]], free: &mut &'m mut [u8]) -> &'m [u8] {
+    let len: usize = parts.iter().map(|part| part.len()).sum();
+    let pages = free.split_off_mut(..len.next_multiple_of(PAGE)).expect("the records fit into the buffer");
+    let mut rest = &mut *pages;
+    for part in parts {
+        rest.write_all(part).expect("the pages have room for all parts");
+    }
+    rest.fill(0);
+    pages
 }
 
 /// Reads a range of a slice from the disk, and returns it if its blocks are sound. The data keeps its buffer.
@@ -68,7 +97,6 @@ pub(super) fn read(
     len: u32,
     buffers: &Buffers,
 ) -> Option<Summed> {
-    const PAGE: usize = ALIGN as usize;
     let (mut buffer, file) = (buffers.take()?, open(path, OFlags::RDONLY).ok()?);
     // Fills the start of the buffer with these bytes of the record, and with the rest of their last page.
     let fill = |buffer: &mut Buffer, bytes: Range<usize>| {
@@ -133,6 +161,18 @@ impl Recent {
 mod tests {
     use super::*;
     use baton_core::types::SessionId;
+
+    #[test]
+    fn only_the_first_and_the_last_page_of_an_arrived_slice_are_copied() {
+        let buffers = Buffers::new(1).unwrap();
+        for len in [DIRECT_MIN as usize, 1_000_000, SLICE_MAX] {
+            let (memory, header) = (memory_for(len, &buffers).unwrap(), record::data_start(len as u32) as usize);
+            let [first, pages, last] = around_pages(memory.as_ref(), header).map(<[u8]>::len);
+            assert!(header + first == PAGE && last < PAGE && first + pages + last == len, "{len}");
+            assert!(memory_for(len, &buffers).is_none(), "the only buffer is in use");
+        }
+        assert!([DIRECT_MIN as usize - 1, SLICE_MAX + 1].iter().all(|len| memory_for(*len, &buffers).is_none()));
+    }
 
     #[test]
     fn a_slice_stays_recent_only_while_it_is_used() {

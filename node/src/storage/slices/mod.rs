@@ -36,6 +36,7 @@ use crate::unpoisoned::unpoisoned;
 use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
 use baton_proto::Summed;
+pub(crate) use buffers::Buffer;
 use buffers::Buffers;
 pub use direct::Cache;
 use direct::{DIRECT_MIN, Recent};
@@ -64,7 +65,8 @@ pub struct SliceStore {
     /// Slices that have turned out to be damaged since the start.
     damaged: Mutex<BTreeSet<SliceId>>,
     recent: Mutex<Recent>,
-    buffers: Buffers,
+    reads: Buffers,
+    arrivals: Buffers,
     tail: Tail,
 }
 
@@ -79,9 +81,16 @@ impl SliceStore {
         let files = Arc::new(Files::new(dir));
         let scan::Found { index, live, end, report, .. } = scan::folder(&files)?;
         let tail = Tail::new(files.clone(), segment_bytes, live, end).map_err(SliceError::io("open", dir))?;
-        let buffers = Buffers::new(direct::READS_MAX).map_err(SliceError::io("reserve memory for", dir))?;
+        let buffers = |count| Buffers::new(count).map_err(SliceError::io("reserve memory for", dir));
+        let (reads, arrivals) = (buffers(direct::READS_MAX)?, buffers(direct::ARRIVALS_MAX)?);
         let (damaged, recent) = Default::default();
-        Ok((SliceStore { files, index: RwLock::new(index), damaged, recent, buffers, tail }, report))
+        Ok((SliceStore { files, index: RwLock::new(index), damaged, recent, reads, arrivals, tail }, report))
+    }
+
+    /// Returns memory from which a slice of this length is stored without a copy. Short slices get none, and neither do
+    /// too many at once.
+    pub(crate) fn memory_for(&self, len: usize) -> Option<Buffer> {
+        direct::memory_for(len, &self.arrivals)
     }
 
     /// Stores a slice, and returns when it is on the disk. Does nothing if the slice is already here with the
@@ -144,7 +153,7 @@ impl SliceStore {
         let location = self.locate_range(id, at, len)?;
         if len >= DIRECT_MIN
             && unpoisoned(self.recent.lock()).note(id, at, len)
-            && let Some(bytes) = direct::read(&self.files.path(location.segment), id, location, at, len, &self.buffers)
+            && let Some(bytes) = direct::read(&self.files.path(location.segment), id, location, at, len, &self.reads)
         {
             return Ok(bytes);
         }

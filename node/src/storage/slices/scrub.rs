@@ -74,7 +74,7 @@ impl SliceStore {
     pub fn read_back(&self, id: SliceId, len: u32) -> Result<Summed, SliceError> {
         let location = self.locate_range(id, 0, len)?;
         let path = self.files.path(location.segment);
-        if let Some(whole) = direct::read(&path, id, location, 0, location.len, &self.buffers) {
+        if let Some(whole) = direct::read(&path, id, location, 0, location.len, &self.reads) {
             return Ok(whole);
         }
         let read = self.files.get(location.segment).and_then(|file| {

@@ -485,7 +485,7 @@ fn a_direct_read_returns_any_range_unless_its_header_or_its_blocks_are_damaged()
     store.put(id(1), &summed(1, LEN), Cache::Keep).unwrap();
     let (path, location) = (segment(dir.path(), 1), store.location(id(1)).unwrap());
     let read = |from: usize, to: usize| {
-        let part = direct::read(&path, id(1), location, from as u32, (to - from) as u32, &store.buffers);
+        let part = direct::read(&path, id(1), location, from as u32, (to - from) as u32, &store.reads);
         part.inspect(|part| assert!(part.is_whole() && part.data() == &all[from..to], "{from}..{to}")).is_some()
     };
     let edges = [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 9 * BLOCK, LEN - 1, LEN];
@@ -558,9 +558,9 @@ fn readers_that_keep_their_bytes_hold_up_no_others() {
     let (store, _) = open(dir.path());
     numbers.clone().for_each(|number| store.put(id(number), &summed(number, LONG), Cache::Bypass).unwrap());
     let kept = Vec::from_iter(numbers.clone().map(|number| whole(&store, id(number)).unwrap()));
-    assert!(store.buffers.take().is_none());
+    assert!(store.reads.take().is_none());
     assert!(numbers.zip(kept).all(|(number, bytes)| bytes == data(number, LONG)));
-    assert!(store.buffers.take().is_some());
+    assert!(store.reads.take().is_some());
 }
 
 #[test]
@@ -572,6 +572,30 @@ fn a_record_that_was_cut_off_is_not_completed_from_an_old_buffer() {
     assert_eq!(damaged(), []);
     File::options().write(true).open(segment(dir.path(), 1)).unwrap().set_len(8_192).unwrap();
     assert_eq!(damaged(), [id(1)]);
+}
+
+#[test]
+fn one_direct_write_takes_slices_from_aligned_memory_and_from_any_other() {
+    let (dir, arrivals) = (on_a_disk(), Buffers::new(3).unwrap());
+    let files = Files::new(dir.path());
+    files.create(1).unwrap();
+    // The second record ends with its page, and the last two find no aligned memory.
+    let lens = [LONG, 2 * LONG - record::data_start(2 * LONG as u32) as usize, 3 * LONG + 1, LONG + 5, LONG];
+    let arrived = |(number, len)| {
+        let Some(mut memory) = direct::memory_for(len, &arrivals) else { return summed(number, len) };
+        memory.as_mut().copy_from_slice(&data(number, len));
+        Summed::new(Bytes::from_owner(memory))
+    };
+    let (slices, mut end) = (Vec::from_iter((0..).zip(lens).map(arrived)), 0);
+    let records = (0..).zip(&slices).map(|(number, slice)| {
+        let location = Location::new(1, end, slice.data().len() as u32);
+        end += record::room(location.len);
+        (id(number), location, slice)
+    });
+    direct::write(&files.path(1), 0, records, &Buffers::new(1).unwrap()).unwrap();
+    let (store, report) = open(dir.path());
+    assert_eq!((report.slices, report.cut, report.damaged), (5, vec![], vec![]));
+    assert!((0..).zip(lens).all(|(number, len)| whole(&store, id(number)).unwrap() == data(number, len)));
 }
 
 #[test]

@@ -1,82 +1,13 @@
-//! # The bytes of a slice go to the connection without a copy
-//!
-//! gRPC encodes a message into one buffer. But protobuf allows fields in any order, and merges a nested message that
-//! comes twice. So the sender encodes a message without its data, and appends that field from the data's own buffer:
-//!
-//! ```text
-//!   | flag, length of all | the other fields | keys and lengths of the data's field |    | data |
-//! ```
-//! Invariant: every receiver of protobuf reads the same message as without this module.
+//! Sends the data of a slice from its own buffer.
 
+use super::frames::{Attachment, IN_PUT_SLICE, IN_SLICE_BYTES, attach};
 use crate::v1;
-use bytes::{BufMut, Bytes};
-use http_body::Frame;
-use prost::encoding::{WireType, encode_key, encode_varint};
 use std::mem::take;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
-
-/// The numbers of the fields that lead to the data, the innermost first.
-const IN_PUT_SLICE: &[u32] = &[2];
-const IN_SLICE_BYTES: &[u32] = &[1, 1];
-/// The bytes that gRPC puts before a message: a flag for compression, and the length.
-const PREFIX: usize = 5;
-
-#[derive(Clone)]
-struct Attachment {
-    fields: &'static [u32],
-    data: Bytes,
-}
-
-impl Attachment {
-    /// Returns everything that comes before the data. `encoded` is the message without it, with gRPC's prefix.
-    fn head(&self, encoded: &[u8]) -> Bytes {
-        let keys = self.fields.iter().fold(Vec::new(), |inner, field| {
-            let mut outer = Vec::new();
-            encode_key(*field, WireType::LengthDelimited, &mut outer);
-            encode_varint((inner.len() + self.data.len()) as u64, &mut outer);
-            [outer, inner].concat()
-        });
-        let mut head = [encoded, &keys].concat();
-        let len = head.len() - PREFIX + self.data.len();
-        (&mut head[1..PREFIX]).put_u32(len as u32);
-        head.into()
-    }
-}
-
-/// The body of a single message, which tonic yields as one frame, and then the attachment.
-struct Attached {
-    body: Body,
-    attachment: Option<Attachment>,
-    due: Option<Bytes>,
-}
-
-impl http_body::Body for Attached {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if let Some(data) = self.due.take() {
-            return Poll::Ready(Some(Ok(Frame::data(data))));
-        }
-        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(context)?);
-        if let Some(encoded) = frame.as_mut().and_then(Frame::data_mut)
-            && let Some(attachment) = self.attachment.take()
-        {
-            *encoded = attachment.head(encoded);
-            self.due = Some(attachment.data);
-        }
-        Poll::Ready(frame.map(Ok))
-    }
-}
-
-fn attach(body: Body, attachment: Option<Attachment>) -> Body {
-    if attachment.is_some() { Body::new(Attached { body, attachment, due: None }) } else { body }
-}
+use tonic::{Request, Response};
 
 /// Returns an answer without its data. The server has to pass it through [`attach_data`] once it is encoded.
 pub fn detach_data(mut answer: v1::SliceBytes) -> Response<v1::SliceBytes> {
@@ -122,8 +53,10 @@ impl Service<http::Request<Body>> for Attaching {
 
 #[cfg(test)]
 mod tests {
+    use super::super::frames::PREFIX;
     use super::*;
     use crate::summed::Summed;
+    use bytes::Bytes;
     use prost::Message;
 
     /// Sends a message and its attachment, and returns the message that arrives.
