@@ -266,7 +266,7 @@ impl Location for Here {
             outcome => outcome?,
         }
         if let Some(file) = file {
-            self.late.hold(&hidden.name, file, &about);
+            self.late.hold(&hidden.name, file, &about)?;
         }
         Ok(None)
     }

@@ -42,12 +42,11 @@ impl State {
 
     /// Returns the mark of bytes without a checksum. `is_edited`: the file had other bytes, perhaps with the same time.
     pub(super) fn new_mark(&self, is_edited: bool, now: i64) -> i64 {
-        match is_edited {
+        if self.may_recur(now) {
             // No later look finds this mark again.
-            _ if self.may_recur(now) => -now,
-            true => self.modified.wrapping_add(self.changed),
-            false => self.modified,
+            return -now;
         }
+        if is_edited { self.modified.wrapping_add(self.changed) } else { self.modified }
     }
 }
 

@@ -3,6 +3,7 @@
 //! A program that has such a file open may still write to it, and nobody would ever see the new data. So the file is
 //! held open for a while, though it has no name any more. If somebody wrote to the file, its content gets a name again.
 
+use super::inode::State;
 use super::plan::Below;
 use crate::poison::unpoisoned;
 use std::fs::{File, Metadata};
@@ -23,21 +24,23 @@ pub(super) struct Late(Mutex<Vec<Held>>);
 struct Held {
     name: Below,
     file: File,
-    was: State,
-    now: State,
-    /// The time at which the file was first seen in its present state.
+    state: State,
+    /// Whether the file had no name in that state. Only its writers change such a file's inode.
+    is_nameless: bool,
+    is_written: bool,
+    /// The time of the last write that was seen, or else of the removal.
     since: Instant,
 }
 
-#[derive(Clone, Copy, PartialEq)]
-struct State {
-    size: u64,
-    time: (i64, i64),
-}
-
-impl State {
-    fn of(about: &Metadata) -> State {
-        State { size: about.len(), time: (about.mtime(), about.mtime_nsec()) }
+impl Held {
+    fn look(&mut self) -> io::Result<()> {
+        let about = self.file.metadata()?;
+        let state = State::of(&about);
+        if !state.has_size_and_time_of(self.state) || (self.is_nameless && state != self.state) {
+            (self.is_written, self.since) = (true, Instant::now());
+        }
+        (self.state, self.is_nameless) = (state, about.nlink() == 0);
+        Ok(())
     }
 }
 
@@ -48,29 +51,55 @@ impl Late {
 
     /// Holds a file that had this name. `about` is its metadata from before the name was removed: a difference is a
     /// late change.
-    pub(super) fn hold(&self, name: &[u8], file: File, about: &Metadata) {
-        let was = State::of(about);
+    pub(super) fn hold(&self, name: &[u8], file: File, about: &Metadata) -> io::Result<()> {
+        let (name, state, since) = (name.to_vec(), State::of(about), Instant::now());
+        let mut new = Held { name, file, state, is_nameless: false, is_written: false, since };
+        new.look()?;
         let mut held = self.held();
         // The oldest file that nobody wrote to makes room.
         if held.len() >= HELD_MAX
-            && let Some(oldest) = held.iter().position(|held| held.now == held.was)
+            && let Some(oldest) = held.iter().position(|held| !held.is_written)
         {
             held.remove(oldest);
         }
-        held.push(Held { name: name.to_vec(), file, was, now: was, since: Instant::now() });
+        held.push(new);
+        Ok(())
     }
 
     /// Lets go of the files that have not changed for [`HELD_FOR`], or of `all` files. Returns those that were written
     /// to, with their names.
     pub(super) fn written(&self, all: bool) -> io::Result<Vec<(Below, File)>> {
         let mut held = self.held();
-        for one in held.iter_mut() {
-            let now = State::of(&one.file.metadata()?);
-            if now != one.now {
-                (one.now, one.since) = (now, Instant::now());
-            }
-        }
+        held.iter_mut().try_for_each(Held::look)?;
         let over = held.extract_if(.., |one| all || one.since.elapsed() >= HELD_FOR);
-        Ok(over.filter(|one| one.now != one.was).map(|one| (one.name, one.file)).collect())
+        Ok(over.filter(|one| one.is_written).map(|one| (one.name, one.file)).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::inode::TICK;
+    use super::*;
+    use std::os::unix::fs::FileExt;
+
+    #[test]
+    fn a_write_that_keeps_size_and_time_is_seen_and_the_loss_of_another_name_is_no_write() {
+        let (folder, late) = (tempfile::tempdir().unwrap(), Late::default());
+        let path = |name| folder.path().join(name);
+        std::fs::write(path("written"), "old").unwrap();
+        std::fs::write(path("linked"), "old").unwrap();
+        std::fs::hard_link(path("linked"), path("other")).unwrap();
+        let writer = File::options().write(true).open(path("written")).unwrap();
+        let time = writer.metadata().unwrap().modified().unwrap();
+        for name in ["written", "linked"] {
+            let file = File::open(path(name)).unwrap();
+            let about = file.metadata().unwrap();
+            std::fs::remove_file(path(name)).unwrap();
+            late.hold(name.as_bytes(), file, &about).unwrap();
+        }
+        std::thread::sleep(Duration::from_nanos(TICK as u64));
+        std::fs::remove_file(path("other")).unwrap();
+        writer.write_all_at(b"new", 0).and_then(|()| writer.set_modified(time)).unwrap();
+        assert_eq!(Vec::from_iter(late.written(true).unwrap().into_iter().map(|(name, _)| name)), [b"written"]);
     }
 }
