@@ -85,17 +85,10 @@ impl Process {
         let sent = kill_process(Pid::from_child(&self.child), signal);
         sent.unwrap_or_else(|error| panic!("{} cannot be signalled: {error}", self.name));
         let started = Instant::now();
-        while signal == Signal::STOP && self.has_running_thread() {
+        while signal == Signal::STOP && super::progress::has_running_thread(self.id()) {
             assert!(started.elapsed() < STOPS_WITHIN, "{} does not stop", self.name);
             std::thread::sleep(Duration::from_micros(200));
         }
-    }
-
-    /// Whether a thread is still to stop. One in state `D` may wait for a stopped mount, and stops as soon as it wakes.
-    fn has_running_thread(&self) -> bool {
-        let threads = std::fs::read_dir(format!("/proc/{}/task", self.id())).into_iter().flatten().flatten();
-        let mut stats = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
-        stats.any(|stat| stat.rsplit_once(") ").is_some_and(|(_, state)| state.starts_with(['R', 'S'])))
     }
 
     /// Kills the process with SIGKILL, and returns when the process is gone.

@@ -24,16 +24,31 @@ pub(super) fn of_group(group: u32) -> String {
     sleeps_in(group).into_iter().map(line).collect()
 }
 
+/// Whether a thread of a process is still to stop. One in state `D` may wait for a stopped mount, and stops as soon as
+/// it wakes.
+pub(super) fn has_running_thread(process: u32) -> bool {
+    list(format!("/proc/{process}/task").into())
+        .any(|thread| matches!(status(&thread, "State:").as_deref(), Some("R" | "S")))
+}
+
 /// Returns the folders of a group's threads in `/proc`, and how often each thread has slept.
 fn sleeps_in(group: u32) -> BTreeMap<PathBuf, u64> {
-    let list = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let members = list("/proc".into()).filter(|process| number(process, "NSpgid:") == Some(group.into()));
     let threads = members.flat_map(|process| list(process.join("task")));
     threads.filter_map(|thread| number(&thread, "voluntary_ctxt_switches:").map(|sleeps| (thread, sleeps))).collect()
 }
 
+fn list(folder: PathBuf) -> impl Iterator<Item = PathBuf> {
+    std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
 fn number(thread: &Path, field: &str) -> Option<u64> {
-    read(thread, "status").lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next()?.parse().ok()
+    status(thread, field)?.parse().ok()
+}
+
+/// Returns the first word of a field in a thread's status.
+fn status(thread: &Path, field: &str) -> Option<String> {
+    read(thread, "status").lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next().map(Into::into)
 }
 
 /// Reads a file about a thread. It is empty if the thread has ended.
