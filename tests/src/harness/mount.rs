@@ -70,6 +70,13 @@ impl Mount {
         mount
     }
 
+    /// Starts a mount on a directory below a folder of the test.
+    pub fn start_on(at: PathBuf, addresses: &str) -> Mount {
+        let mut mount = Mount::begin_on(Mountpoint(at), None, Some(addresses), &[]);
+        mount.process.wait_for_line("ready", READY);
+        mount
+    }
+
     /// Starts a mount, and does not wait until it is ready.
     pub fn begin(addresses: &str) -> Mount {
         Mount::begin_with(addresses, &[])
@@ -98,7 +105,10 @@ impl Mount {
     }
 
     fn begin_in(holder: Option<u32>, addresses: Option<&str>, more: &[&str]) -> Mount {
-        let at = Mountpoint::new();
+        Mount::begin_on(Mountpoint::new(), holder, addresses, more)
+    }
+
+    fn begin_on(at: Mountpoint, holder: Option<u32>, addresses: Option<&str>, more: &[&str]) -> Mount {
         let mut command = baton_in(holder);
         // `BATON_DURABLE=op` keeps the mounts of the tests from working ahead.
         let durable = std::env::var("BATON_DURABLE").map(|when| format!("-odurable={when}"));

@@ -172,15 +172,24 @@ impl Sender<'_> {
             if is_part(name.as_bytes()) {
                 return Ok(());
             }
-            let about = entry.metadata().map_err(reading(&local))?;
+            let (about, device) = (entry.metadata().map_err(reading(&local))?, about.dev());
             let path = to.join(&name);
             if about.is_dir() {
+                if about.dev() != device {
+                    self.must_not_show(&local, &path)?;
+                }
                 return self.folder(&local, &about, (Some(dir), &path), give);
             }
             self.progress.expect(about.len());
             give(Job { local, about, dir, path, there: there.remove(&name) });
             Ok(())
         })
+    }
+
+    /// Fails if a local folder is a mount in which its own copy would appear.
+    fn must_not_show(&self, local: &Path, copy: &TreePath) -> Result<(), Failure> {
+        let Some(shown) = self.at.mounted(local.as_os_str()) else { return Ok(()) };
+        must_lie_outside(copy, &shown).map_err(|why| Failure::Failed(format!("{} is left out: {why}", local.display())))
     }
 
     /// Returns the folder, and the objects that are already in it. Only a typed path may lead through a link: another

@@ -558,6 +558,16 @@ fn a_folder_is_not_copied_into_itself() {
     }
 }
 
+#[test]
+fn put_leaves_out_a_mount_below_its_source_that_shows_its_target() {
+    let (place, mounted) = place("below");
+    place.sh("mkdir -p home/tree; touch home/file");
+    let _tree = Mount::start_on(place.here.join("home/tree"), &format!("{}:/below", cluster().0.addresses()));
+    place.fails("baton put home $T/backup", 1, "home/tree is left out: cannot copy /below into itself");
+    assert_eq!(sh(&mounted, "find backup -mindepth 2"), "backup/home/file\n");
+    place.sh("baton put home /beside; baton stat /beside/home/tree/backup/home/file");
+}
+
 /// `timeout` sends its signal to the command, and then to the command's group.
 #[test]
 fn two_signals_at_once_end_a_command_in_good_order() {
