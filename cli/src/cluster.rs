@@ -181,7 +181,7 @@ impl Connected {
             }
             Some((mount, Some(below))) => {
                 let slash: &[u8] = if typed.as_bytes().ends_with(b"/") { b"/" } else { b"" };
-                TreePath::parse(&[mount.root.as_bytes(), b"/", below.as_os_str().as_bytes(), slash].concat())
+                TreePath::parse(&[&in_tree(mount, &below), slash].concat())
             }
         };
         place.map_err(|bad| Failure::Usage(format!("{}: {bad}", typed.to_string_lossy())))
@@ -201,10 +201,13 @@ impl Connected {
         Ok(path)
     }
 
-    /// Returns the place in the tree that a local path shows, if it lies in a mount.
+    /// Returns the place in the tree that a local path shows, if it lies in any mount of this cluster.
     pub(crate) fn mounted(&self, local: &OsStr) -> Option<TreePath> {
-        place_in(&self.mounts, &absolute(local))?;
-        self.path(local).ok()
+        let all = mount_points();
+        let (mount, below) = place_in(&all, &absolute(local))?;
+        let is_known = self.mounts.contains(mount) || names_any(&mount.source, &self.addresses);
+        let is_ours = is_known || runtime().ok()?.block_on(is_same_cluster(&self.addresses, &mount.source))?;
+        TreePath::parse(&in_tree(mount, &below.filter(|_| is_ours)?)).ok()
     }
 
     /// Treats every path from now on as one of the tree, whatever is mounted on this machine.
@@ -267,7 +270,7 @@ fn meant<'m>(mounts: &'m [MountPoint], typed: &[&OsStr]) -> impl Iterator<Item =
 /// Returns the mounts of the cluster at these addresses. A mount may name other nodes, or the same ones in another way.
 /// The nodes are asked about such a mount if the command's paths lie in it.
 fn mounts_of(addresses: &[String], mut mounts: Vec<MountPoint>, typed: &[&OsStr]) -> Result<Vec<MountPoint>, Failure> {
-    let is_named = |source: &str| source.split(',').any(|address| addresses.iter().any(|ours| ours == address));
+    let is_named = |source: &str| names_any(source, addresses);
     let mut others = BTreeSet::new();
     if !mounts.iter().all(|mount| is_named(&mount.source)) {
         others.extend(meant(&mounts, typed).map(|mount| mount.source.clone()).filter(|source| !is_named(source)));
@@ -289,6 +292,15 @@ fn mounts_of(addresses: &[String], mut mounts: Vec<MountPoint>, typed: &[&OsStr]
     }
     mounts.retain(|mount| is_named(&mount.source) || same.contains(&mount.source));
     Ok(mounts)
+}
+
+fn names_any(source: &str, addresses: &[String]) -> bool {
+    source.split(',').any(|address| addresses.iter().any(|ours| ours == address))
+}
+
+/// Returns the tree's path for a path below a mount point.
+fn in_tree(mount: &MountPoint, below: &Path) -> Vec<u8> {
+    [mount.root.as_bytes(), b"/", below.as_os_str().as_bytes()].concat()
 }
 
 /// Whether a mount's source leads to the cluster at these addresses. Returns `None` if a side does not say.

@@ -165,6 +165,7 @@ impl Sender<'_> {
         give: Give<'_, Job>,
     ) -> Result<(), Failure> {
         let (dir, mut there) = self.make_folder(about, above, to).map_err(cannot("make the folder", to))?;
+        let device = about.dev();
         super::each(fs::read_dir(local).map_err(reading(local))?, |entry| {
             let entry = entry.map_err(reading(local))?;
             let (name, local) = (name_of(&entry.path())?, entry.path());
@@ -172,7 +173,7 @@ impl Sender<'_> {
             if is_part(name.as_bytes()) {
                 return Ok(());
             }
-            let (about, device) = (entry.metadata().map_err(reading(&local))?, about.dev());
+            let about = entry.metadata().map_err(reading(&local))?;
             let path = to.join(&name);
             if about.is_dir() {
                 if about.dev() != device {

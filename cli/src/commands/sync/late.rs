@@ -25,7 +25,8 @@ struct Held {
     name: Below,
     file: File,
     state: State,
-    /// Whether the file had no name in that state. Only its writers change such a file's inode.
+    /// Whether the file had no name in that state. Any change of its inode then counts as a write, because
+    /// a writer may have set the time back.
     is_nameless: bool,
     is_written: bool,
     /// The time of the last write that was seen, or else of the removal.

@@ -560,12 +560,16 @@ fn a_folder_is_not_copied_into_itself() {
 
 #[test]
 fn put_leaves_out_a_mount_below_its_source_that_shows_its_target() {
-    let (place, mounted) = place("below");
+    let (place, mounted) = place("shown");
     place.sh("mkdir -p home/tree; touch home/file");
-    let _tree = Mount::start_on(place.here.join("home/tree"), &format!("{}:/below", cluster().0.addresses()));
-    place.fails("baton put home $T/backup", 1, "home/tree is left out: cannot copy /below into itself");
+    let (one, other) = (cluster().0.address(1), cluster().0.address(2));
+    let _tree = Mount::start_on(place.here.join("home/tree"), &format!("{one}:/shown"));
+    let at_other_node = format!("baton put --cluster {other} home $T/backup");
+    for line in ["baton put home $T/backup", &at_other_node, "echo put home $T/backup | baton sh"] {
+        place.fails(line, 1, "home/tree is left out: cannot copy /shown into itself");
+    }
     assert_eq!(sh(&mounted, "find backup -mindepth 2"), "backup/home/file\n");
-    place.sh("baton put home /beside; baton stat /beside/home/tree/backup/home/file");
+    place.sh("baton put home /not-shown; baton stat /not-shown/home/tree/backup/home/file");
 }
 
 /// `timeout` sends its signal to the command, and then to the command's group.
