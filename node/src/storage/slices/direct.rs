@@ -45,8 +45,10 @@ pub enum Cache {
 /// Returns memory for a long slice that is arriving. It is aligned like the slice's record, so [`write()`] need not
 /// copy it.
 pub(super) fn memory_for(len: usize, buffers: &Buffers) -> Option<Buffer> {
-    let is_long = (DIRECT_MIN as usize..=SLICE_MAX).contains(&len);
-    Some(is_long.then(|| buffers.take())??.narrowed(record::data_start(len as u32) as usize, len))
+    if !(DIRECT_MIN as usize..=SLICE_MAX).contains(&len) {
+        return None;
+    }
+    Some(buffers.take()?.narrowed(record::data_start(len as u32) as usize, len))
 }
 
 /// Writes adjacent records that fit into one buffer, from this offset on.
