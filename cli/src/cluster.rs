@@ -294,6 +294,7 @@ fn mounts_of(addresses: &[String], mut mounts: Vec<MountPoint>, typed: &[&OsStr]
     Ok(mounts)
 }
 
+/// Whether a mount's source has one of these addresses.
 fn names_any(source: &str, addresses: &[String]) -> bool {
     source.split(',').any(|address| addresses.iter().any(|ours| ours == address))
 }
