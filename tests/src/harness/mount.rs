@@ -58,23 +58,17 @@ pub struct Mount {
 
 impl Mount {
     pub fn start(addresses: &str) -> Mount {
-        let mut mount = Mount::begin(addresses);
-        mount.process.wait_for_line("ready", READY);
-        mount
+        Mount::begin(addresses).ready()
     }
 
     /// Starts a mount with more words on its command line.
     pub fn start_with(addresses: &str, more: &[&str]) -> Mount {
-        let mut mount = Mount::begin_with(addresses, more);
-        mount.process.wait_for_line("ready", READY);
-        mount
+        Mount::begin_with(addresses, more).ready()
     }
 
     /// Starts a mount on a directory below a folder of the test.
     pub fn start_on(at: PathBuf, addresses: &str) -> Mount {
-        let mut mount = Mount::begin_on(Mountpoint(at), None, Some(addresses), &[]);
-        mount.process.wait_for_line("ready", READY);
-        mount
+        Mount::begin_on(Mountpoint(at), None, Some(addresses), &[]).ready()
     }
 
     /// Starts a mount, and does not wait until it is ready.
@@ -88,16 +82,17 @@ impl Mount {
     }
 
     pub fn start_at_with(net: &Net, place: usize, addresses: &str, more: &[&str]) -> Mount {
-        let mut mount = Mount::begin_in(Some(net.holder(place)), Some(addresses), more);
-        mount.process.wait_for_line("ready", READY);
-        mount
+        Mount::begin_in(Some(net.holder(place)), Some(addresses), more).ready()
     }
 
     /// Starts a mount at a place where it has to find the cluster by itself.
     pub fn find_at(net: &Net, place: usize) -> Mount {
-        let mut mount = Mount::begin_in(Some(net.holder(place)), None, &[]);
-        mount.process.wait_for_line("ready", READY);
-        mount
+        Mount::begin_in(Some(net.holder(place)), None, &[]).ready()
+    }
+
+    fn ready(mut self) -> Mount {
+        self.process.wait_for_line("ready", READY);
+        self
     }
 
     fn begin_with(addresses: &str, more: &[&str]) -> Mount {
