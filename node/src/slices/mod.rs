@@ -9,6 +9,7 @@
 //! silent connection is given up (`baton_proto::connection`), and a node with a hanging disk returns an error
 //! (`disk::own_slices`).
 
+mod backlogs;
 mod found;
 mod merging;
 mod put;

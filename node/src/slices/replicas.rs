@@ -1,5 +1,6 @@
 //! The replicas of slices: the one on this node's disk, and those on other nodes.
 
+use super::backlogs::{Backlogs, Request};
 use crate::disk::{OWN_PATIENCE, OwnSlices, SULK};
 use crate::peers::Peers;
 use crate::storage::Cache;
@@ -26,6 +27,7 @@ pub(super) struct Replicas {
     bulk: tokio::runtime::Handle,
     /// Nodes that failed to answer in time, each with the last time when that happened.
     slow: Mutex<BTreeMap<NodeId, Instant>>,
+    backlogs: Backlogs,
     /// The number of bytes that were fetched from other nodes for this node's own readers.
     fetched: AtomicU64,
 }
@@ -40,7 +42,8 @@ impl Replicas {
         peers: Arc<dyn Peers>,
         bulk: tokio::runtime::Handle,
     ) -> Replicas {
-        Replicas { me, own, peers, bulk, slow: Mutex::default(), fetched: AtomicU64::new(0) }
+        let (slow, backlogs, fetched) = Default::default();
+        Replicas { me, own, peers, bulk, slow, backlogs, fetched }
     }
 
     pub(super) fn fetched_bytes(&self) -> u64 {
@@ -48,7 +51,8 @@ impl Replicas {
     }
 
     /// Asks a node to store a slice. `cache` is for this node: the others cache no long slices.
-    pub(super) fn put(&self, to: NodeId, id: SliceId, data: Summed, cache: Cache, storing: &mut Storing) {
+    pub(super) fn put(&self, to: NodeId, id: SliceId, data: Summed, cache: Cache, storing: &mut Storing) -> Request {
+        let request = self.backlogs.begin(to, data.data().len(), Instant::now());
         if to == self.me {
             let own = self.own.clone();
             storing.spawn_on(async move { (to, own.put(id, data, cache).await) }, &self.bulk);
@@ -56,6 +60,7 @@ impl Replicas {
             let put = self.peers.put_slice(to, id, data);
             storing.spawn_on(async move { (to, put.await) }, &self.bulk);
         }
+        request
     }
 
     /// Lets unfinished requests run on for a limited time, though nobody waits for them any more. The limit bounds how

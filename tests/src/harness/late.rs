@@ -7,7 +7,7 @@ use std::time::Duration;
 const ASKED_LAST_FOR: Duration = Duration::from_secs(3);
 const ATTEMPTS: usize = 10;
 
-/// Repeats `write` until no node warns of a late replica meanwhile, and returns that outcome. A write waits only 0.3 s
+/// Repeats `write` until no node warns of a late replica meanwhile, and returns that outcome. A write may wait only 0.3 s
 /// for its last replica, so the nodes of new data are certain only if no disk stalls.
 pub fn without_late_replicas<T>(cluster: &Cluster, mut write: impl FnMut() -> T) -> T {
     let warnings = || cluster.said().matches("answers slowly").count();
