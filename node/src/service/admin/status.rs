@@ -28,6 +28,7 @@ impl About {
         let row = |peer| self.node_row(node, status, peer, found.as_ref());
         let nodes: Vec<v1::NodeStatus> = status.peers.iter().map(row).collect();
         let placement = node.reader().with_state(|state| Placement::load(state));
+        let has_rules = placement.as_ref().ok().map(|placement| !placement.rules().0.is_empty());
         let rules = placement.map_or_else(|_| Rules::default(), |placement| placement.rules().clone());
         let mounts = status.sessions.iter().map(|s| v1::MountStatus {
             session: s.session.0,
@@ -53,6 +54,7 @@ impl About {
             move_ms: found.as_ref().and_then(|found| millis(&found.moving)),
             to_place: found.as_ref().map(|found| found.survey.to_place),
             place_ms: found.as_ref().and_then(|found| millis(&found.placing)),
+            has_rules,
             nodes,
             tree: status.tokens.tree.1,
             in_force: status.in_force,
