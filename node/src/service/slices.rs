@@ -39,7 +39,11 @@ impl SlicesService {
 #[tonic::async_trait]
 impl slices_server::Slices for SlicesService {
     async fn put(&self, request: Request<v1::PutSlice>) -> Result<Response<v1::Placed>, Status> {
-        self.identity.must_be_meant(&request)?;
+        match request.get_ref().replica_only {
+            true => self.identity.must_be_meant(&request)?,
+            // A node with an empty disk does not know yet how many replicas its cluster needs.
+            false => self.identity.must_stay_meant(&request)?,
+        }
         let caller = Caller::of(request.extensions())?;
         let PutSlice { id, data, replica_only, file } = PutSlice::try_from(attach_put(request))?;
         if let Role::Limited(account) = &caller.role
