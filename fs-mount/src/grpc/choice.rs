@@ -1,5 +1,6 @@
 //! Chooses the node that serves a mount. The leader is preferred, because it can answer without asking another node.
 
+use super::carrier::Carrier;
 use crate::node::{connect, status_of};
 use crate::poison::unpoisoned;
 use baton_core::types::{ClusterId, NODES_MAX};
@@ -23,6 +24,7 @@ pub enum Moves {
     AtOnce,
     /// After a few seconds, or when the leader changes. Most commands are over by then.
     Later,
+    /// Not at all, and its slices take no detours either.
     Never,
 }
 
@@ -84,10 +86,17 @@ pub(super) async fn find_better(
     (address, mut here): (&str, Duration),
     moves: Moves,
     known: &Known,
+    carrier: &Carrier,
     me: &Credentials,
 ) -> String {
+    let learn = |status: &v1::StatusReply| {
+        known.learn(status);
+        if moves != Moves::Never {
+            carrier.learn(status);
+        }
+    };
     if let Some(status) = status_of(channel.clone()).await {
-        known.learn(&status);
+        learn(&status);
         if moves == Moves::AtOnce
             && let Some(better) = better_than_follower(&status, channel.clone(), address, me).await
         {
@@ -102,7 +111,7 @@ pub(super) async fn find_better(
         let asked = Instant::now();
         let Some(status) = status_of(channel.clone()).await else { continue };
         here = here.min(asked.elapsed());
-        known.learn(&status);
+        learn(&status);
         let better = if status.leader.is_none() {
             let others = known.all().into_iter().filter(|other| other != address);
             one_with_a_leader(others, status.node, known.home().cluster, me).await

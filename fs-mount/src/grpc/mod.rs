@@ -1,11 +1,15 @@
 //! The link to a node over the network.
 //!
-//! One [`stream`] carries commands, questions and answers, in order. [`slices`] travel on a connection of their own.
+//! One [`stream`] carries commands, questions and answers, in order. [`slices`] travel on connections of their own,
+//! also to other nodes: see [`routes`].
+//!
 //! When the stream breaks or falls silent, the link tries the next address, and the session goes on there. The link
 //! also moves to a node that serves the mount better: see [`choice`]. It never moves to another cluster.
 
 mod cache;
+mod carrier;
 mod choice;
+mod routes;
 mod slices;
 mod stream;
 
@@ -51,7 +55,7 @@ impl GrpcLink {
         let stays = !options.credentials.is_operator() && options.addresses.iter().all(|address| is_socket(address));
         let me = if stays { Credentials::default() } else { options.credentials };
         let known = Arc::new(Known::new(options.addresses));
-        let (line, bulk) = (Arc::<Line>::default(), Arc::new(Bulk::new(known.clone())));
+        let (line, bulk) = (Arc::<Line>::default(), Arc::<Bulk>::default());
         let slices = Slices::new(bulk.clone(), options.cache_bytes, runtime.clone());
         let link = Arc::new(GrpcLink { line: line.clone(), slices, _running: running });
         client.set_link(link.clone());

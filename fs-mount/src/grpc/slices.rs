@@ -1,24 +1,22 @@
-//! Carries slices between a mount and its node, on a connection of their own.
+//! Stores, fetches and caches a mount's slices. They travel on connections of their own: see [`Carrier`].
 
 use super::cache::Parts;
-use super::choice::Known;
+use super::carrier::Carrier;
 use crate::link::{OnParts, OnPlaced};
 use crate::poison::unpoisoned;
 use crate::prefetched::{Claim, Prefetched};
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::{Ino, SliceId};
-use baton_proto::{GetSlice, PutSlice, SlicesClient, Summed};
+use baton_proto::{PutSlice, Summed};
 use bytes::Bytes;
 use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
-use tonic::transport::Channel;
 
-/// The most slices that are sent to a node at once. More would only take the disks' time from other mounts' slices.
+/// The most slices that are sent at once. More would only take the disks' time from other mounts' slices.
 const PUTS_MAX: usize = 16;
 /// The most parts that one read fetches at once.
 const GETS_MAX: usize = 128;
@@ -57,7 +55,7 @@ impl Slices {
     }
 
     pub(super) fn reach(&self, part: &SlicePart) -> u32 {
-        match self.bulk.is_operator.load(Ordering::SeqCst) {
+        match self.bulk.carrier().is_some_and(|carrier| carrier.is_operator) {
             true => unpoisoned(self.prefetched.lock()).reach(part),
             false => part.at + part.len,
         }
@@ -67,8 +65,8 @@ impl Slices {
         let (bulk, puts) = (self.bulk.clone(), self.puts.clone());
         let transfer = self.runtime.spawn(async move {
             let _room = puts.acquire_owned().await;
-            let Some(client) = bulk.client() else { return done(Err(SliceFault::Unreachable)) };
-            done(client.put(PutSlice { id, data: Summed::new(data), replica_only: false, file }).await);
+            let Some(carrier) = bulk.carrier() else { return done(Err(SliceFault::Unreachable)) };
+            done(carrier.put(PutSlice { id, data: Summed::new(data), replica_only: false, file }).await);
         });
         transfer.abort_handle()
     }
@@ -80,10 +78,10 @@ impl Slices {
         if let Some(here) = parts.iter().map(here).collect() {
             return done(Ok(here));
         }
-        let (client, cache) = (self.bulk.client(), self.cache.clone());
+        let (carrier, cache) = (self.bulk.carrier(), self.cache.clone());
         self.runtime.spawn(async move {
             let rounds = (parts.len() / GETS_MAX) as u64;
-            let got = get_all(client, cache, parts).await;
+            let got = get_all(carrier, cache, parts).await;
             if rounds > 0 && got == Err(SliceFault::Missing) {
                 let pause = RandomState::new().hash_one(()) % (BACKOFF_MS * rounds);
                 tokio::time::sleep(Duration::from_millis(pause)).await;
@@ -100,8 +98,8 @@ impl Slices {
         let (bulk, prefetches, cache) = (self.bulk.clone(), self.prefetches.clone(), self.cache.clone());
         self.runtime.spawn(async move {
             let _room = prefetches.acquire_owned().await;
-            let Some(client) = bulk.client() else { return };
-            let bytes = if keep { get(client, cache, (None, part)).await } else { fetch(client, part).await };
+            let Some(carrier) = bulk.carrier() else { return };
+            let bytes = if keep { get(carrier, cache, (None, part)).await } else { fetch(carrier, part).await };
             tell.send_replace(bytes.ok());
         });
     }
@@ -115,41 +113,30 @@ async fn sweep(prefetched: Arc<Mutex<Prefetched>>) {
     }
 }
 
-/// The connection that carries slices to the mount's present node.
-pub(super) struct Bulk {
-    channel: Mutex<Option<Channel>>,
-    /// Whether that node is sure to take the mount for an operator.
-    is_operator: AtomicBool,
-    known: Arc<Known>,
-}
+/// The carrier for the mount's present node, or for its last one.
+#[derive(Default)]
+pub(super) struct Bulk(Mutex<Option<Arc<Carrier>>>);
 
 impl Bulk {
-    pub(super) fn new(known: Arc<Known>) -> Bulk {
-        Bulk { channel: Mutex::default(), is_operator: AtomicBool::new(false), known }
+    pub(super) fn set(&self, carrier: Arc<Carrier>) {
+        *unpoisoned(self.0.lock()) = Some(carrier);
     }
 
-    pub(super) fn set(&self, channel: Channel, is_operator: bool) {
-        self.is_operator.store(is_operator, Ordering::SeqCst);
-        *unpoisoned(self.channel.lock()) = Some(channel);
-    }
-
-    /// Returns a client for the mount's own cluster. The channel dials again after a loss, and
-    /// another cluster may have come to its address.
-    fn client(&self) -> Option<SlicesClient> {
-        unpoisoned(self.channel.lock()).clone().map(|channel| SlicesClient::new(channel).only_for(self.known.home()))
+    fn carrier(&self) -> Option<Arc<Carrier>> {
+        unpoisoned(self.0.lock()).clone()
     }
 }
 
 /// Gets many parts at once, each on its own stream.
-async fn get_all(client: Option<SlicesClient>, cache: Parts, parts: Vec<Wanted>) -> Result<Vec<Bytes>, SliceFault> {
-    let client = client.ok_or(SliceFault::Unreachable)?;
+async fn get_all(carrier: Option<Arc<Carrier>>, cache: Parts, parts: Vec<Wanted>) -> Result<Vec<Bytes>, SliceFault> {
+    let carrier = carrier.ok_or(SliceFault::Unreachable)?;
     let mut getting = tokio::task::JoinSet::new();
     let mut got = vec![Bytes::new(); parts.len()];
     let mut parts = parts.into_iter().enumerate();
     loop {
         for (at, part) in parts.by_ref().take(GETS_MAX - getting.len()) {
-            let (client, cache) = (client.clone(), cache.clone());
-            getting.spawn(async move { (at, get(client, cache, part).await) });
+            let (carrier, cache) = (carrier.clone(), cache.clone());
+            getting.spawn(async move { (at, get(carrier, cache, part).await) });
         }
         let Some(done) = getting.join_next().await else { return Ok(got) };
         let (at, outcome) = done.map_err(|_| SliceFault::Unreachable)?;
@@ -157,20 +144,19 @@ async fn get_all(client: Option<SlicesClient>, cache: Parts, parts: Vec<Wanted>)
     }
 }
 
-async fn get(client: SlicesClient, cache: Parts, (claim, part): Wanted) -> Result<Bytes, SliceFault> {
+async fn get(carrier: Arc<Carrier>, cache: Parts, (claim, part): Wanted) -> Result<Bytes, SliceFault> {
     let known = match claim {
         Some(claim) => claim.wait().await,
         None => cache.get(&part),
     };
     match known {
         Some(bytes) => Ok(bytes),
-        None => fetch(client, part.clone()).await.inspect(|bytes| cache.keep(&part, bytes.clone())),
+        None => fetch(carrier, part.clone()).await.inspect(|bytes| cache.keep(&part, bytes.clone())),
     }
 }
 
-async fn fetch(client: SlicesClient, part: SlicePart) -> Result<Bytes, SliceFault> {
-    let got = client.get(GetSlice { id: part.id, at: part.at, len: part.len, nodes: part.nodes }).await?;
-    let data = got.into_data();
+async fn fetch(carrier: Arc<Carrier>, part: SlicePart) -> Result<Bytes, SliceFault> {
+    let data = carrier.get(part).await?.into_data();
     // The bytes are a part of their receive buffer, and keep the whole buffer in memory.
     Ok(if data.len() < RECEIVED_WITH { Bytes::copy_from_slice(&data) } else { data })
 }

@@ -1,5 +1,6 @@
 //! The stream that carries commands, questions and answers between a mount and its node, in order.
 
+use super::carrier::Carrier;
 use super::choice::{Known, Moves, another, find_better};
 use super::slices::Bulk;
 use crate::client::Client;
@@ -207,7 +208,9 @@ impl Connector {
             moves => moves,
         };
         // An ordinary user at a socket has other rights, and a guest may have the same.
-        self.bulk.set(bulk, client.rights() == Rights::USUAL && !self.me.is_guest());
+        let is_operator = client.rights() == Rights::USUAL && !self.me.is_guest();
+        let carrier = Carrier::new(bulk, is_operator, self.known.clone(), self.me.clone());
+        self.bulk.set(carrier.clone());
         self.line.begin(outgoing);
         client.drive(Input::Linked);
         tracing::info!("connected to {address}");
@@ -215,7 +218,7 @@ impl Connector {
         // The search runs beside the stream, so that messages do not wait for a node that does not answer.
         let mut look = tokio::task::JoinSet::new();
         let (asked, here, known, me) = (channel.clone(), address.to_owned(), self.known.clone(), self.me.clone());
-        look.spawn(async move { find_better(asked, (&here, round_trip), moves, &known, &me).await });
+        look.spawn(async move { find_better(asked, (&here, round_trip), moves, &known, &carrier, &me).await });
         loop {
             tokio::select! {
                 message = incoming.message() => match message {

@@ -60,7 +60,7 @@ pub(crate) struct Mount {
     /// attributes and data; secret=FILE, key=FILE, plaintext; durable=fsync|close|op: only fsync waits for the
     /// disks (the default, as on a local disk), or close too, or every change; parallel_writes:
     /// writers to one file do not wait for each other (a program that maps a file while it writes to it may hang); stay:
-    /// keep the first node while it works, and do not move to the leader or a nearer node
+    /// keep the first node while it works, for file data too, and do not move to the leader or a nearer node
     #[arg(short = 'o', value_name = "OPTIONS", value_delimiter = ',')]
     options: Vec<String>,
     /// Use this invitation from `baton invite` first. Later mounts find the key that it has admitted
