@@ -71,6 +71,27 @@ impl Net {
         rustix::thread::move_into_link_name_space(std::os::fd::AsFd::as_fd(&namespace), kind).expect("to enter it");
     }
 
+    /// Limits a place's link in both directions, as a cable to a switch does. Returns false, with the reason printed, if
+    /// this machine cannot do that.
+    pub fn limit(&self, place: usize, mbit: u32) -> bool {
+        let limit = |(end, device): (&Process, &str)| {
+            let line = format!("tc qdisc replace dev {device} root tbf rate {mbit}mbit burst 256k latency 20ms");
+            into(end.id()).args(line.split(' ')).stderr(Stdio::null()).status().is_ok_and(|status| status.success())
+        };
+        let is_limited = [(&self.places[place], "eth0"), (&self.hub, &format!("v{place}"))].into_iter().all(limit);
+        if !is_limited {
+            eprintln!("SKIPPED: a link's rate needs tc and the kernel's tbf");
+        }
+        is_limited
+    }
+
+    /// Returns the bytes that a place has received so far, and those that it has sent.
+    pub fn traffic(&self, place: usize) -> [u64; 2] {
+        let table = std::fs::read_to_string(format!("/proc/{}/net/dev", self.holder(place))).expect("the devices");
+        let (_, counts) = table.split_once("eth0:").expect("the place's device");
+        [0, 8].map(|at| counts.split_whitespace().nth(at).and_then(|count| count.parse().ok()).expect("a count"))
+    }
+
     /// Lets nothing through from one place to the other.
     pub fn cut_one_way(&self, from: usize, to: usize) {
         if from != to {

@@ -4,6 +4,7 @@ mod dedicated;
 mod discovery;
 mod doubles;
 mod joined;
+mod links;
 mod members;
 mod placing;
 mod regions;
