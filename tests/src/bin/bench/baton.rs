@@ -1,9 +1,9 @@
 //! A cluster that `bench` starts by itself: three node processes and two mount processes, with TLS.
 //!
 //! A mount moves to the nearest node that it can reach. So distant mounts get a network namespace of their own, from
-//! which only the delayed ways lead to the nodes.
+//! which only the delayed ways lead to the nodes. With limited links, each of the five processes gets a namespace.
 
-use baton_tests::harness::{Cluster, Delay, Mount, Net};
+use baton_tests::harness::{Cluster, Delay, Mount, Net, folder};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -12,6 +12,8 @@ pub(crate) struct Baton {
     mounts: [Mount; 2],
     /// Ends after the mounts.
     _cluster: Cluster,
+    /// The network with limited links, if there is one.
+    net: Option<Net>,
 }
 
 /// The network between distant mounts and their nodes.
@@ -43,14 +45,28 @@ impl Baton {
     /// Starts the cluster. `options` are those of `baton mount -o`, and may be empty.
     pub(crate) fn start(options: &str, distance: Option<&Distance>) -> Baton {
         let cluster = Cluster::start_for_measuring();
-        let options: &[&str] = if options.is_empty() { &[] } else { &["-o", options] };
+        let options = &words(options)[..];
         let mounts = [(); 2].map(|()| match distance {
             Some(distance) => distance.mount(&cluster, options),
             None => {
                 Mount::start_with(cluster.address(cluster.leader()), &[options, &["--metrics", "127.0.0.1:0"]].concat())
             }
         });
-        Baton { mounts, _cluster: cluster }
+        Baton { mounts, _cluster: cluster, net: None }
+    }
+
+    /// Starts the cluster on a network in which each node and each mount has a link of this rate.
+    pub(crate) fn start_with_links(options: &str, mbit: u32) -> io::Result<Baton> {
+        let net = Net::start(5).filter(|net| (0..5).all(|place| net.limit(place, mbit)));
+        let net = net.ok_or_else(|| io::Error::other("--link needs root, ip, tc, nsenter and unshare"))?;
+        net.enter();
+        let cluster = Cluster::start_on(&net, &[(); 3].map(|()| folder("node")), &[]);
+        let mounts = [3, 4].map(|place| {
+            let metrics = format!("{}:0", net.address(place));
+            let words = [words(options), vec!["--metrics", &metrics]].concat();
+            Mount::start_at_with(&net, place, &cluster.addresses(), &words)
+        });
+        Ok(Baton { mounts, _cluster: cluster, net: Some(net) })
     }
 
     pub(crate) fn dirs(&self) -> [&Path; 2] {
@@ -59,6 +75,12 @@ impl Baton {
 
     /// Returns how many questions the second mount has sent so far, and how many directory entries it has received.
     pub(crate) fn traffic(&self) -> [u64; 2] {
+        self.net.iter().for_each(Net::enter);
         [self.mounts[1].sent("ask"), self.mounts[1].metric("listed_total")]
     }
+}
+
+/// Returns the words on a mount's command line for these options.
+fn words(options: &str) -> Vec<&str> {
+    if options.is_empty() { Vec::new() } else { vec!["-o", options] }
 }

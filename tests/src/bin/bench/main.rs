@@ -50,6 +50,9 @@ struct Arguments {
     /// Time ls, grep, find, git status and dd on files that the other mount has made: N, 30 N and 5 N of them.
     #[arg(long, group = "script")]
     reading: bool,
+    /// Time large files that one mount or both write and read. This is meant for `--link`.
+    #[arg(long, group = "script")]
+    bulk: bool,
     /// Time repeated walks through 20 N files. Compare caches of several sizes with `--with-baton=cache=SIZE`.
     #[arg(long, group = "script")]
     walking: bool,
@@ -74,6 +77,9 @@ struct Arguments {
     /// Put these mounts at a distance from all their nodes. Needs root.
     #[arg(long, value_name = "MILLISECONDS", requires = "with_baton")]
     round_trip: Option<u64>,
+    /// Give each of these nodes and mounts a link of this rate to one switch. Needs root.
+    #[arg(long, value_name = "MBIT", requires = "with_baton", conflicts_with = "round_trip")]
+    link: Option<u32>,
     /// Start an in-memory FUSE file system and measure it too: the most that FUSE allows.
     #[arg(long)]
     with_memfs: bool,
@@ -106,8 +112,7 @@ impl Set {
         Set { other: Some(up.dir(1).into()), is_temporary: true, ..Set::single("baton up", up.dir(0)) }
     }
 
-    fn of_baton(options: &str, distance: Option<&Distance>) -> Set {
-        let baton = Baton::start(options, distance);
+    fn of_baton(options: &str, baton: Baton) -> Set {
         let [dir, other] = baton.dirs().map(PathBuf::from);
         let name = if options.is_empty() { "baton" } else { options }.into();
         Set { name, dir, other: Some(other), baton: Some(Arc::new(baton)), is_temporary: true }
@@ -146,7 +151,13 @@ fn run(arguments: Arguments) -> io::Result<bool> {
     let memfs = arguments.with_memfs.then(|| Memfs::start(None));
     let up = arguments.with_up.then(|| Up::start(&folder("up"), 2));
     let mut sets = Vec::from_iter(up.as_ref().map(Set::of_up));
-    sets.extend(arguments.with_baton.iter().map(|options| Set::of_baton(options, distance.as_ref())));
+    for options in &arguments.with_baton {
+        let baton = match arguments.link {
+            Some(mbit) => Baton::start_with_links(options, mbit)?,
+            None => Baton::start(options, distance.as_ref()),
+        };
+        sets.push(Set::of_baton(options, baton));
+    }
     sets.extend(arguments.sets);
     sets.extend(arguments.with_local.map(|dir| Set::single("local", &dir)));
     sets.extend(memfs.as_ref().map(|memfs| Set { is_temporary: true, ..Set::single("memfs", memfs.dir()) }));
@@ -158,6 +169,7 @@ fn run(arguments: Arguments) -> io::Result<bool> {
     let scripts = [
         (arguments.programs, programs::WRITING),
         (arguments.reading, programs::READING),
+        (arguments.bulk, programs::BULK),
         (arguments.walking, programs::WALKING),
         (arguments.editing, programs::EDITING),
         (arguments.sharing, programs::SHARING),

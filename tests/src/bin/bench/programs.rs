@@ -56,6 +56,14 @@ pub(crate) const READING: Script = &[
     ("4 dd at once, 64 KiB", "for i in 1 2 3 4; do dd $QUARTER of=part$i & done; wait"),
 ];
 
+/// Each mount reads only files that the other one has written.
+pub(crate) const BULK: Script = &[
+    ("one writes", "dd $LARGE of=first"),
+    ("the other reads", "dd if=$OTHER/first bs=1M status=none"),
+    ("both write", "dd $LARGE of=here & dd $LARGE of=$OTHER/there; wait $!"),
+    ("both read", "dd if=there bs=1M status=none & dd if=$OTHER/here bs=1M status=none; wait $!"),
+];
+
 /// The other mount walks through 20 N files again and again: in directories of 500, and then in a single one.
 pub(crate) const WALKING: Script = &[
     ("make a tree", "for d in $(seq 0 25 $((N - 1))); do mkdir -p tree/$d; seq -f tree/$d/%g 500 | xargs touch; done"),

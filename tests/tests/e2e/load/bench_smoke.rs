@@ -1,6 +1,6 @@
 //! The benchmark runs to its end, tells the truth about a local file system and cleans up. Its results are not tested.
 
-use baton_tests::harness::{Memfs, is_root, postgresql};
+use baton_tests::harness::{Memfs, Net, is_root, postgresql};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
@@ -95,6 +95,14 @@ fn distant_mounts_wait_for_a_round_trip() {
     if is_root() {
         let output = bench(&["--reading", "--with-baton", "--round-trip", "50"]);
         assert!(figure(&output, "seconds", "ls -lR") >= 0.05);
+    }
+}
+
+#[test]
+fn a_limited_link_takes_its_time() {
+    if Net::start(1).is_some_and(|net| net.limit(0, 10)) {
+        let output = bench(&["--bulk", "--with-baton", "--link", "20"]);
+        assert!(figure(&output, "seconds", "the other reads") >= 0.25);
     }
 }
 
