@@ -46,6 +46,9 @@ struct Args {
     /// Let programs change files through shared mappings
     #[arg(long)]
     mappings: bool,
+    /// Let mounts send new slices to any node, and some to two
+    #[arg(long)]
+    detours: bool,
     /// In place of faults, let near and far programs compete for the same names
     #[arg(long, requires = "ahead")]
     rivals: bool,
@@ -72,6 +75,7 @@ fn main() -> ExitCode {
         soft: args.soft,
         walks: args.walks,
         mappings: args.mappings,
+        detours: args.detours,
         trace: args.trace,
         ..Plan::new(seed, args.size)
     };
@@ -137,6 +141,7 @@ fn report_failure(verdict: &Verdict, args: &Args) {
         (args.copies, " --copies"),
         (args.walks, " --walks"),
         (args.mappings, " --mappings"),
+        (args.detours, " --detours"),
         (args.rivals, " --rivals"),
         (args.elections, " --elections"),
     ];

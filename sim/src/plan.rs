@@ -51,6 +51,8 @@ pub struct Plan {
     pub walks: bool,
     /// Programs change files through shared mappings.
     pub mappings: bool,
+    /// Mounts send new slices to other nodes than their own, and some to two nodes at once.
+    pub detours: bool,
     /// There are no faults. Programs at two distant sites run loops on the same names, and each call must end soon.
     pub rivals: bool,
     /// The only faults are the deaths of one mount and of each leader.
@@ -93,6 +95,7 @@ impl Plan {
             copies: false,
             walks: false,
             mappings: false,
+            detours: false,
             rivals: false,
             elections: false,
             ahead: false,

@@ -182,7 +182,14 @@ impl World {
         if !self.mounts[mount].is_still(incarnation) {
             return;
         }
-        if let Some(node) = self.node_of(mount) {
+        if let Some(mut node) = self.node_of(mount) {
+            if self.scene.plan.detours {
+                if self.scene.rng.one_in(4) {
+                    let loser = self.nodes.detour_from(&mut self.scene, node);
+                    self.nodes.put(&mut self.scene, loser, (id, data.clone()), file, For::Nobody);
+                }
+                node = self.nodes.detour_from(&mut self.scene, node);
+            }
             return self.nodes.put(&mut self.scene, node, (id, data), file, For::Mount(mount, incarnation, call));
         }
         let delay = self.scene.rng.delay(self.scene.net.delay_us + 1_000);

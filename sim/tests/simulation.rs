@@ -256,6 +256,12 @@ fn writes_through_mappings_end_and_leave_no_old_pages() {
 }
 
 #[test]
+fn any_node_may_take_a_new_slice_and_two_may_take_the_same() {
+    let plan = |seed| Plan { detours: true, ..Plan::new(seed, Size::Small) };
+    assert_has(&passes((1..=4).flat_map(|seed| [plan(seed), plan(seed).working_ahead()])), &["slice sent twice"]);
+}
+
+#[test]
 fn pages_that_a_kernel_keeps_though_told_to_forget_them_are_seen() {
     is_seen(Planted::PagesKept, 20);
 }

@@ -71,6 +71,14 @@ impl Nodes {
         self.all.iter().enumerate().filter_map(leads).collect()
     }
 
+    /// Returns any node to which a mount at `home` could take a detour. That node's list of members is not behind.
+    pub(crate) fn detour_from(&self, scene: &mut Scene, home: usize) -> usize {
+        let is_fit =
+            |other: &usize| self.talk(scene, home, *other) && self.all[*other].members == self.all[home].members;
+        let fit = Vec::from_iter((0..self.all.len()).filter(is_fit));
+        scene.rng.pick(&fit).copied().unwrap_or(home)
+    }
+
     /// Returns the node that received this slice and has others store it.
     pub(crate) fn receiver_of(&self, put: PutId) -> Option<&Node> {
         self.puts.get(put).map(|putting| &self.all[putting.primary])

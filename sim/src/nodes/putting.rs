@@ -28,6 +28,8 @@ pub(super) struct Putting {
 #[derive(Debug)]
 pub(crate) enum For {
     Mount(usize, Incarnation, CallId),
+    /// A mount that has taken another node's answer.
+    Nobody,
     Merge(Box<(MergeOrder, Looked)>),
 }
 

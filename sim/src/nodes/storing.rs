@@ -202,6 +202,7 @@ impl Nodes {
                 let delay = scene.rng.delay(scene.net.delay_us + 100);
                 scene.after(delay, Event::PutDone(mount, mount_incarnation, call, id, outcome));
             }
+            For::Nobody => scene.count("slice sent twice"),
             For::Merge(merge) => merge_stored(scene, (primary, incarnation), *merge, outcome),
         }
     }
