@@ -5,7 +5,7 @@
 //! * a detour fails if it makes fewer replicas than that node did last. Otherwise a node that has lost a peer would be
 //!   the fastest one.
 
-use super::choice::Known;
+use super::known::Known;
 use super::routes::{Detour, Offer, Routes, Transfer};
 use crate::node::connect;
 use crate::poison::unpoisoned;

@@ -9,6 +9,7 @@
 mod cache;
 mod carrier;
 mod choice;
+mod known;
 mod routes;
 mod slices;
 mod stream;
@@ -20,8 +21,8 @@ use baton_core::session::ToNode;
 use baton_core::types::{Ino, SliceId};
 use baton_proto::connection::{Credentials, is_socket};
 use bytes::Bytes;
-use choice::Known;
 pub use choice::Moves;
+use known::Known;
 use slices::{Bulk, Slices};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

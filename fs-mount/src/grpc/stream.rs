@@ -1,7 +1,8 @@
 //! The stream that carries commands, questions and answers between a mount and its node, in order.
 
 use super::carrier::Carrier;
-use super::choice::{Known, Moves, another, find_better};
+use super::choice::{Moves, another, find_better};
+use super::known::Known;
 use super::slices::Bulk;
 use crate::client::Client;
 use crate::node::connect_twice;

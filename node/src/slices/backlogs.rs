@@ -4,7 +4,7 @@
 //! all slices wait for one of the two. That node is late by the clock, although it is as fast as the other one.
 //!
 //! So a request is judged by its *pace*: its time, divided by its node's backlog at its start and by all that has left
-//! the backlog since. A node that works so gains time, and a silent one gains none from later requests.
+//! the backlog since. A node that works so gains time, and a silent one gains none from requests that only queue up.
 
 use crate::unpoisoned::unpoisoned;
 use baton_core::types::NodeId;
