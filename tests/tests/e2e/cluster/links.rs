@@ -1,6 +1,8 @@
 //! Large files on a network in which each machine has one link of a limited rate. The tests count bytes, and not seconds.
 
-use baton_tests::harness::{Cluster, Mount, Net, Process, eventually, folder, random, without_late_replicas};
+use baton_tests::harness::{
+    Cluster, Mount, Net, Process, eventually, eventually_ok, folder, random, without_late_replicas,
+};
 use rustix::process::Signal;
 use std::fs::{self, File};
 use std::io::Write;
@@ -54,10 +56,13 @@ impl Lan {
         [0, 1].map(|way| [0, 1, 2].map(|node| percent(node, way) as usize / SIZE))
     }
 
-    /// Writes a file that has all its replicas.
-    fn store(&self, name: &str) {
-        let writer = self.mount(CLIENTS[0], &[]);
-        without_late_replicas(&self.cluster, || self.write(&writer, name));
+    /// Writes a file that has all its replicas, and returns the traffic. Each attempt has a new mount, because a mount
+    /// avoids the nodes at which a replica was late.
+    fn store(&self, name: &str) -> [[usize; 3]; 2] {
+        without_late_replicas(&self.cluster, || {
+            let writer = self.mount(CLIENTS[0], &[]);
+            self.traffic_of(|| self.write(&writer, name))
+        })
     }
 
     /// Runs a transfer, and something else as soon as the last node takes part in it.
@@ -94,9 +99,9 @@ fn a_much_slower_node_holds_up_no_write() {
 #[test]
 fn writes_and_reads_use_the_links_of_all_nodes() {
     let Some(lan) = Lan::start() else { return };
-    let [writer, reader] = CLIENTS.map(|place| lan.mount(place, &[]));
-    let [_, sent] = without_late_replicas(&lan.cluster, || lan.traffic_of(|| lan.write(&writer, "film")));
+    let [_, sent] = lan.store("film");
     assert!(sent[1] + sent[2] > 40, "the write: {sent:?}");
+    let reader = lan.mount(CLIENTS[1], &[]);
     let [_, sent] = lan.traffic_of(|| lan.read(&reader, "film"));
     assert!(sent[1] + sent[2] > 30 && sent.iter().sum::<usize>() < 150, "the read: {sent:?}");
 }
@@ -105,9 +110,13 @@ fn writes_and_reads_use_the_links_of_all_nodes() {
 fn a_mount_beside_a_follower_reads_mostly_from_its_own_machine() {
     let Some(lan) = Lan::start() else { return };
     lan.store("film");
-    let reader = lan.mount(lan.places[1], &[]);
-    let [received, _] = lan.traffic_of(|| lan.read(&reader, "film"));
-    assert!(received[1] < 50, "{received:?}");
+    // Even a busy machine is faster than this link, unless its disk stalls during the first read.
+    lan.net.limit(lan.places[1], MBIT / 5);
+    eventually_ok(Duration::from_secs(60), || {
+        let reader = lan.mount(lan.places[1], &[]);
+        let [received, _] = lan.traffic_of(|| lan.read(&reader, "film"));
+        (received[1] < 50).then_some(()).ok_or(format!("{received:?}"))
+    });
 }
 
 #[test]
@@ -117,8 +126,7 @@ fn new_slices_go_to_the_leader_while_the_cluster_has_rules() {
     place.args(["place", "set", "/", "--on", "1", "--cluster", lan.leader()]);
     let mut place = Process::start("place", place);
     assert!(place.wait_for_end(Duration::from_secs(60)).success(), "{}", place.said());
-    let writer = lan.mount(CLIENTS[0], &[]);
-    let [_, sent] = without_late_replicas(&lan.cluster, || lan.traffic_of(|| lan.write(&writer, "film")));
+    let [_, sent] = lan.store("film");
     assert!(sent[1] + sent[2] < 10, "{sent:?}");
 }
 
