@@ -342,7 +342,8 @@ fn absolute(typed: &OsStr) -> PathBuf {
 }
 
 /// Returns the mount in which an absolute path lies, and the path below the mount point, or `None` for the latter if
-/// the path leads out of the mount again. A path that leads to the mount through a symbolic link counts, too.
+/// the path leads out of the mount again, or onto another file system. A path that leads to the mount through a
+/// symbolic link counts, too.
 fn place_in<'m>(mounts: &'m [MountPoint], path: &Path) -> Option<(&'m MountPoint, Option<PathBuf>)> {
     name_in(mounts, path)
         .or_else(|| if mounts.is_empty() { None } else { directly_in(mounts, &path.canonicalize().ok()?) })
@@ -362,13 +363,19 @@ fn name_in<'m>(mounts: &'m [MountPoint], path: &Path) -> Option<(&'m MountPoint,
 
 fn directly_in<'m>(mounts: &'m [MountPoint], path: &Path) -> Option<(&'m MountPoint, Option<PathBuf>)> {
     let around = mounts.iter().filter(|mount| path.starts_with(&mount.at));
-    let mount = around.max_by_key(|mount| mount.at.as_os_str().len())?;
+    // Of several mounts at one path, the first is the topmost.
+    let mount = around.rev().max_by_key(|mount| mount.at.as_os_str().len())?;
     let below = path.strip_prefix(&mount.at).ok()?;
-    let mut depth = 0;
-    let stays = below.components().all(|part| {
-        depth += if part == Component::ParentDir { -1 } else { 1 };
-        depth >= 0
-    });
+    let is_inside = |here: &PathBuf| here.starts_with(&mount.at) && !mount.covered.contains(here);
+    let mut here = mount.at.clone();
+    let stays = is_inside(&here)
+        && below.components().all(|part| {
+            match part {
+                Component::ParentDir => _ = here.pop(),
+                _ => here.push(part),
+            }
+            is_inside(&here)
+        });
     Some((mount, stays.then(|| below.to_owned())))
 }
 
@@ -378,7 +385,9 @@ mod tests {
 
     #[test]
     fn a_path_in_a_mount_is_its_place_in_the_tree() {
-        let mount = |at: &str| MountPoint { at: at.into(), root: "/".into(), source: "a:1".into() };
+        let covered = vec![PathBuf::from("/nowhere/files/usb")];
+        let mount =
+            |at: &str| MountPoint { at: at.into(), root: "/".into(), source: "a:1".into(), covered: covered.clone() };
         let mounts = [mount("/nowhere/files"), mount("/nowhere/files/inner")];
         let place = |path: &str| place_in(&mounts, Path::new(path)).map(|(mount, below)| (mount.at.clone(), below));
         let found = |at: &str, below: &str| Some((PathBuf::from(at), Some(PathBuf::from(below))));
@@ -386,6 +395,11 @@ mod tests {
         assert_eq!(place("/nowhere/files/a/../b"), found("/nowhere/files", "a/../b"));
         assert_eq!(place("/nowhere/files/inner/a"), found("/nowhere/files/inner", "a"));
         assert_eq!(place("/nowhere/files2"), None);
-        assert_eq!(place("/nowhere/files/../secret"), Some(("/nowhere/files".into(), None)));
+        let stacked = [MountPoint { root: "/top".into(), ..mount("/nowhere") }, mount("/nowhere")];
+        assert_eq!(place_in(&stacked, Path::new("/nowhere/a")).unwrap().0.root, "/top");
+        assert_eq!(place("/nowhere/files/usb2"), found("/nowhere/files", "usb2"));
+        for outside in ["../secret", "usb", "usb/a", "a/../usb/b"] {
+            assert_eq!(place(&format!("/nowhere/files/{outside}")), Some(("/nowhere/files".into(), None)));
+        }
     }
 }

@@ -19,6 +19,8 @@ const MOUNTINFO: &str = "/proc/self/mountinfo";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mount {
     id: u64,
+    /// The mount on which this one lies.
+    parent: u64,
     /// The device's number, as `major:minor`.
     pub(super) device: String,
     /// The part of the file system that is mounted.
@@ -45,12 +47,13 @@ impl Mount {
         let text = |field: &[u8]| unescape(field).to_string_lossy().into_owned();
         let mut fields = line.split(|b| *b == b' ');
         let id = text(fields.next()?).parse().ok()?;
-        let device = text(fields.nth(1)?);
+        let parent = text(fields.next()?).parse().ok()?;
+        let device = text(fields.next()?);
         let root = unescape(fields.next()?);
         let at = unescape(fields.next()?);
         // After the mount's options come any number of tags, a dash, and then the kind.
         fields.find(|field| *field == b"-")?;
-        Some(Mount { id, device, root, at, kind: text(fields.next()?), source: text(fields.next()?) })
+        Some(Mount { id, parent, device, root, at, kind: text(fields.next()?), source: text(fields.next()?) })
     }
 }
 
@@ -112,6 +115,8 @@ pub struct MountPoint {
     pub root: OsString,
     /// The addresses of the tree's cluster, as the mount was given them.
     pub source: String,
+    /// The paths at which other mounts hide a part of the tree.
+    pub covered: Vec<PathBuf>,
 }
 
 /// Returns all Baton mounts of this computer, the newest first.
@@ -123,7 +128,9 @@ pub fn mount_points() -> Vec<MountPoint> {
         // A bind mount shows a folder below the one that the source names.
         let mut root = OsString::from(folder.trim_end_matches('/'));
         root.push(mount.root);
-        MountPoint { at: mount.at.into(), root, source: addresses }
+        let on_it = mounts(&text).filter(|other| other.parent == mount.id);
+        let covered = on_it.map(|other| other.at.into()).collect();
+        MountPoint { at: mount.at.into(), root, source: addresses, covered }
     };
     ours.map(point).collect()
 }

@@ -329,6 +329,19 @@ fn paths_in_a_mount_are_places_in_the_tree() {
 }
 
 #[test]
+fn a_path_on_another_file_system_in_a_mount_does_not_mean_the_hidden_file() {
+    if !is_root() {
+        return;
+    }
+    let (place, mounted) = place("covered");
+    sh(&mounted, "mkdir usb; touch usb/file");
+    let lines = "mount -t tmpfs x usb; touch usb/file; $0 rm usb/file";
+    let line = format!("cd {mounted:?}; unshare -m sh -ec '{lines}' {:?}", baton().get_program());
+    place.fails(&line, 2, "leads out of the mount");
+    assert!(mounted.join("usb/file").exists());
+}
+
+#[test]
 fn the_commands_of_operators_find_the_cluster_by_themselves() {
     let (place, mounted) = place("operators");
     let mounted = mounted.display();
