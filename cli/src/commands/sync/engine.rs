@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::interrupt;
 use baton_core::types::Errno;
 use baton_fs_mount::tree::Why;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -186,17 +186,29 @@ impl<S: Sides> Engine<S> {
             }
             self.forget_removed().map_err(not_recorded)?;
         }
-        let now = self.sides.now();
+        self.take_due_looks()?;
+        Ok(self.unseen.is_empty() && !self.is_unanswered)
+    }
+
+    /// Takes the looks that are due. A folder that they miss may have been renamed, with the report still to come. Its
+    /// whole side is looked at then, or else the folder would be removed and copied anew.
+    fn take_due_looks(&mut self) -> Result<(), Failure> {
+        let (now, mut to_search) = (self.sides.now(), BTreeSet::new());
         let due = self.look_again.extract_if(.., |(when, _)| *when <= now).map(|(_, path)| path);
         for path in topmost(due) {
             if self.is_unanswered || interrupt::came() {
                 self.look_after(Duration::ZERO, &path);
                 continue;
             }
-            self.look_at(Side::Here, &path, true)?;
-            self.look_at(Side::There, &path, true)?;
+            for side in Side::BOTH {
+                let folders = self.states.paired_folders(side, &path);
+                self.look_at(side, &path, true)?;
+                if !path.is_empty() && folders.iter().any(|folder| !self.states.on(side).contains_key(folder)) {
+                    to_search.insert(side);
+                }
+            }
         }
-        Ok(self.unseen.is_empty() && !self.is_unanswered)
+        to_search.into_iter().try_for_each(|side| self.look_at_all(side))
     }
 
     /// Forgets the files that steps have removed or replaced, under all their names. Otherwise such a step would pass

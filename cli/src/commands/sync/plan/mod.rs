@@ -246,6 +246,13 @@ impl States {
             .collect()
     }
 
+    /// Returns the folders of one side that were in step, at a path and below it.
+    pub(super) fn paired_folders(&self, on: Side, path: &[u8]) -> Vec<Below> {
+        let things = self.on(on).range(path.to_vec()..).take_while(|(other, _)| other.starts_with(path));
+        let folders = things.filter(|(other, thing)| thing.is_folder() && is_in(other, path)).map(|(folder, _)| folder);
+        folders.filter(|folder| self.last.contains_key(*folder)).cloned().collect()
+    }
+
     /// Updates the states after this side repeated a rename of the other one. The renamed thing was in step, and still
     /// is.
     pub(super) fn renamed(&mut self, on: Side, from: &[u8], to: &[u8]) {

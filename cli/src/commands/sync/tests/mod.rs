@@ -128,6 +128,22 @@ fn a_step_of_a_killed_run_is_not_taken_for_somebodys_change() {
 }
 
 #[test]
+fn a_folder_is_renamed_even_if_a_second_look_misses_it_before_the_report_comes() {
+    for (side, looked_at) in [(Side::Here, "d"), (Side::Here, "d/e"), (Side::There, "d")] {
+        let (world, mut engine) = in_step(0);
+        engine.sides.on(Side::Here).make_folder(b"d/e", 0o755).unwrap();
+        engine.changed_here(looked_at.as_bytes()).unwrap();
+        engine.work().unwrap();
+        let id_of = |path: &[u8]| world.lock().on(side.other()).get(path).map(|thing| thing.id);
+        let twin = id_of(b"d/e").unwrap();
+        world.lock().rename(side, b"d/e", b"moved", RenameHow::NoReplace).unwrap();
+        world.lock().now += Duration::from_secs(1);
+        engine.work().unwrap();
+        assert_eq!(id_of(b"moved"), Some(twin), "{side:?} {looked_at}");
+    }
+}
+
+#[test]
 fn a_step_that_is_overtaken_does_not_make_a_later_one_overwrite_a_change() {
     let (world, mut engine) = in_step(0);
     for side in Side::BOTH {
