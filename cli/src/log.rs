@@ -20,8 +20,8 @@ use tracing_subscriber::{EnvFilter, Layer, fmt};
 
 /// The default levels. fuser warns of requests that Baton leaves out. raft-engine warns of every write to the log that a
 /// kill or a power cut tore. Such a write was never acknowledged, and the node finds out by itself whether more is
-/// missing.
-const DEFAULT: &str = "warn,fuser=error,raft_engine::file_pipe_log::pipe_builder=error";
+/// missing. notify warns if the watch of a removed folder is gone already.
+const DEFAULT: &str = "warn,fuser=error,notify=error,raft_engine::file_pipe_log::pipe_builder=error";
 const SYSTEM_LOG: &str = "/dev/log";
 
 /// Starts the log. Everything after this call is logged. Only a server writes whole log lines, unless `BATON_LOG`

@@ -172,7 +172,7 @@ fn changes_on_either_side() -> Duration {
     }
     let said = sync.said();
     assert!(said.contains("renamed      there  d -> moved") && said.contains("renamed      here"), "{said}");
-    assert!(!said.contains("changed on both sides"), "{said}");
+    assert!(!said.contains("changed on both sides") && !said.contains("watches"), "{said}");
     slowest
 }
 
