@@ -292,10 +292,15 @@ impl Kernel {
     fn give_back_if_over(&mut self, object: Object, mount: &mut Context<'_>) {
         if self.leaving.get(&object).is_some_and(|leaving| self.is_over(&object, leaving, mount)) {
             self.left(object, mount);
-            if self.leaving.len() <= FEW_LEAVING {
+            if self.leaving.len() <= FEW_LEAVING || !self.has_leaving_names() {
                 self.give_back_rights(mount);
             }
         }
+    }
+
+    /// Whether rights may still have to wait. Names are the last objects in their order.
+    fn has_leaving_names(&self) -> bool {
+        matches!(self.leaving.last_key_value(), Some((Object::Entry(..), _)))
     }
 
     /// Whether the kernel has forgotten what was asked back, or its time with it is over.

@@ -87,6 +87,10 @@ impl Script {
 
     /// Asks, and has the node answer with copies.
     pub(super) fn learn(&mut self, query: &Query, facts: Vec<Fact>) -> Valid {
+        self.learn_about(Ino(5), query, facts)
+    }
+
+    fn learn_about(&mut self, ino: Ino, query: &Query, facts: Vec<Fact>) -> Valid {
         self.call(Call::Ask(query.clone()));
         let asked = self.told().into_iter().find_map(|m| match m {
             ToNode::Ask { id, keep, .. } => Some((id, keep)),
@@ -94,7 +98,7 @@ impl Script {
         });
         let (id, keep) = asked.expect("a question");
         assert!(keep, "with each question");
-        self.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts });
+        self.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(ino.0))), facts });
         self.now += 1;
         self.valid().expect("an answer")
     }
@@ -294,6 +298,33 @@ fn a_listed_file_with_two_names_loses_both_when_its_owner_changes() {
     s.says(ToMount::Recall(vec![RIGHTS]));
     s.wait(60_000);
     assert_eq!(s.forgets(), ["f", "g"].map(|text| Forget::UsedName(Ino::ROOT, name(text))));
+}
+
+#[test]
+fn the_rights_of_many_files_go_back_with_their_last_name_and_not_with_the_next_tick() {
+    let mut s = Script::leased(&stat());
+    let (mut rights, mut names) = (Vec::new(), Vec::new());
+    for ino in (10..110).map(Ino) {
+        let text = ino.0.to_string();
+        let (entry, found) =
+            (Object::Entry(Ino::ROOT, name(&text)), Entry { ino, kind: Kind::File, cookie: Cookie(3) });
+        let mut facts = of_name(&text);
+        facts.retain(|fact| fact.object == Object::Rights(Ino::ROOT));
+        facts.push(fact(Object::Rights(ino), Key::Inode(ino), Some(Value::Inode(inode(Kind::File, 0o644)))));
+        facts.push(fact(Object::Whole(ino), Key::Inode(ino), Some(Value::Inode(inode(Kind::File, 0o644)))));
+        facts.push(fact(entry.clone(), Key::Entry(Ino::ROOT, name(&text)), Some(Value::Entry(found))));
+        s.learn_about(ino, &lookup(&text), facts);
+        rights.push(Object::Rights(ino));
+        names.push(entry);
+    }
+    s.wait(50_000);
+    s.out.clear();
+    s.says(ToMount::Recall([&rights[..], &names].concat()));
+    let notices = s.forgets();
+    assert_eq!(s.told(), []);
+    notices.into_iter().for_each(|what| s.give(Input::Forgot { what, knew: true }));
+    let told = s.told();
+    assert!(rights.into_iter().all(|rights| told.contains(&ToNode::Returned(vec![rights]))), "{told:?}");
 }
 
 #[test]
