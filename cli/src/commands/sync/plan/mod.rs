@@ -27,6 +27,7 @@ pub(super) use steps::Planner;
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 /// A path relative to the folder, without a leading slash.
 pub(super) type Below = Vec<u8>;
@@ -248,8 +249,7 @@ impl States {
 
     /// Returns the folders of one side that were in step, at a path and below it.
     pub(super) fn paired_folders(&self, on: Side, path: &[u8]) -> Vec<Below> {
-        let things = self.on(on).range(path.to_vec()..).take_while(|(other, _)| other.starts_with(path));
-        let folders = things.filter(|(other, thing)| thing.is_folder() && is_in(other, path)).map(|(folder, _)| folder);
+        let folders = all_in(self.on(on), path).filter(|(_, thing)| thing.is_folder()).map(|(folder, _)| folder);
         folders.filter(|folder| self.last.contains_key(*folder)).cloned().collect()
     }
 
@@ -292,15 +292,20 @@ fn folders_above(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::successors(Some(path), |at| (!at.is_empty()).then(|| parent(at))).skip(1)
 }
 
+/// Returns everything at a path and below it.
+fn all_in<'m, T>(map: &'m BTreeMap<Below, T>, path: &[u8]) -> impl Iterator<Item = (&'m Below, &'m T)> {
+    let below = match path {
+        [] => (Excluded(Below::new()), Unbounded),
+        // `0` follows the slash.
+        _ => (Included([path, b"/"].concat()), Excluded([path, b"0"].concat())),
+    };
+    map.get_key_value(path).into_iter().chain(map.range(below))
+}
+
 /// Removes everything at a path and below it from the map, and returns it.
 pub(super) fn take_all<T>(map: &mut BTreeMap<Below, T>, path: &[u8]) -> Vec<(Below, T)> {
-    if path.is_empty() {
-        return std::mem::take(map).into_iter().collect();
-    }
-    // All paths below this one are between these two, because `0` follows the slash.
-    let (first, end) = ([path, b"/"].concat(), [path, b"0"].concat());
-    let below: Vec<Below> = map.range(first..end).map(|(path, _)| path.clone()).collect();
-    std::iter::once(path.to_vec()).chain(below).filter_map(|path| map.remove_entry(&path)).collect()
+    let paths = Vec::from_iter(all_in(map, path).map(|(path, _)| path.clone()));
+    paths.iter().filter_map(|path| map.remove_entry(path)).collect()
 }
 
 pub(super) fn move_all<T>(map: &mut BTreeMap<Below, T>, from: &[u8], to: &[u8]) {
