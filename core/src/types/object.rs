@@ -3,6 +3,8 @@ use serde::{Deserialize, Serialize};
 
 /// An object that a mount can have a copy of. A directory consists of three kinds of object, so that a new file in it
 /// invalidates neither the copies of its other names, nor the owner and mode that kernels have cached.
+///
+/// The order of the variants matters: sorted sets of objects have all their names at the end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Object {
     /// Attributes, extended attributes, content: a file's bytes, a directory's listing.
