@@ -9,6 +9,7 @@
 //! write on the other mount. If one of them is not 0, the program fails.
 
 mod baton;
+mod long_steps;
 mod processors;
 mod programs;
 mod report;
@@ -17,6 +18,7 @@ mod workloads;
 use baton::{Baton, Distance};
 use baton_tests::harness::{Memfs, Up, folder};
 use clap::{ArgGroup, Parser};
+use long_steps::Large;
 use processors::await_quiet;
 use report::Column;
 use std::io;
@@ -65,6 +67,10 @@ struct Arguments {
     /// Time PostgreSQL: a new database, and N commits of one client. As root, the server runs as another user.
     #[arg(long, group = "script", conflicts_with = "with_memfs")]
     postgresql: bool,
+    /// Time a small program on one mount, while another one works on something large. This starts its own cluster.
+    #[arg(long, group = "script", value_name = "LARGE")]
+    #[arg(conflicts_with_all = ["with_up", "with_baton", "with_memfs", "with_local", "sets"])]
+    beside: Option<Large>,
     /// Show the median and the 99th percentile of one operation's time as well.
     #[arg(long)]
     verbose: bool,
@@ -147,6 +153,9 @@ fn main() -> ExitCode {
 
 /// Runs all rounds. Returns whether every file system told the truth.
 fn run(arguments: Arguments) -> io::Result<bool> {
+    if let Some(large) = arguments.beside {
+        return (0..arguments.rounds).try_for_each(|_| long_steps::measure(large, arguments.n as u64)).map(|()| true);
+    }
     let distance = arguments.round_trip.map(Duration::from_millis).map(Distance::new).transpose()?;
     let memfs = arguments.with_memfs.then(|| Memfs::start(None));
     let up = arguments.with_up.then(|| Up::start(&folder("up"), 2));

@@ -5,9 +5,11 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
+const BENCH: &str = env!("CARGO_BIN_EXE_bench");
+
 fn bench(arguments: &[&str]) -> Output {
     let tiny = ["--n", "8", "--size-mib", "1", "--rounds", "2", "--settle", "0"];
-    Command::new(env!("CARGO_BIN_EXE_bench")).args(tiny).args(arguments).output().unwrap()
+    Command::new(BENCH).args(tiny).args(arguments).output().unwrap()
 }
 
 #[test]
@@ -103,6 +105,16 @@ fn a_limited_link_takes_its_time() {
     if Net::start(1).is_some_and(|net| net.limit(0, 10)) {
         let output = bench(&["--bulk", "--with-baton", "--link", "20"]);
         assert!(figure(&output, "seconds", "the other reads") >= 0.25);
+    }
+}
+
+#[test]
+fn the_waits_beside_large_work_are_timed() {
+    let rows =
+        [("extents", "copying it"), ("names", "renaming it"), ("attributes", "setting them"), ("tree", "making it")];
+    for (large, row) in rows {
+        let output = Command::new(BENCH).args(["--beside", large, "--n", "300", "--rounds", "1"]).output().unwrap();
+        assert!(output.status.success() && figure(&output, "seconds", row) >= 0.0, "{output:?}");
     }
 }
 

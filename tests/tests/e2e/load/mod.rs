@@ -2,7 +2,6 @@
 
 mod backlog;
 mod bench_smoke;
-mod long_steps;
 mod memory;
 mod merging;
 mod processors;
