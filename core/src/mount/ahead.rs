@@ -9,7 +9,8 @@
 //!   and then pauses to look at them.
 //! * **It walks a tree** (`ls -R`, `du`, `rsync`). When it lists a directory that another listing has just shown, the
 //!   mount lists the directories beside and below that one, unless it has them. It goes depth first, in the order of the
-//!   listing or of the names, because a full cache cannot keep a guess for long.
+//!   listing or of the names, because a full cache cannot keep a guess for long. The guesses go on as the walk
+//!   uses them: see [`unused`].
 //!
 //! The inputs are the questions that copies could not answer, and the node's answers. The outputs are ordinary
 //! listings, which bring ordinary copies. So a wrong guess costs time, and never gives a wrong answer. A guess
@@ -22,6 +23,7 @@
 
 mod awaited;
 mod missing;
+mod unused;
 mod xattrs;
 
 use super::arrivals::Arrivals;
@@ -37,6 +39,7 @@ use crate::types::{Cookie, Errno, Ino, Kind, Name, Object};
 use awaited::{Awaited, page_around};
 use missing::Missing;
 use std::collections::{BTreeMap, VecDeque};
+use unused::Unused;
 use xattrs::Xattrs;
 
 const UNDER_WAY_MAX: usize = 32;
@@ -75,6 +78,7 @@ pub(super) struct Ahead {
     streak: usize,
     /// The number of directories that may still be listed for the walk.
     credit: usize,
+    unused: Unused,
     pages: VecDeque<Page>,
     /// The page that is to be listed now.
     due: Option<Run>,
@@ -168,24 +172,29 @@ struct Page {
 
 impl Ahead {
     /// Notes that the copies have answered a program's question. A walk goes on while it lists what was guessed.
-    pub(super) fn hit(&mut self, query: &Query, reply: &Reply, copies: &Copies, now: u64) {
-        let (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, .. })) = (query, reply) else { return };
+    /// Returns whether that has earned further guesses.
+    pub(super) fn hit(&mut self, query: &Query, reply: &Reply, copies: &Copies, now: u64) -> bool {
+        let (Query::ReadDir(list), Reply::Done(Answer::Listing { entries, .. })) = (query, reply) else { return false };
         self.end_pattern_after_pause(now);
         self.listed = now;
+        let enters = list.after == Cookie(0);
         // A crowded cache may have a directory, and lack those below it.
         if copies.is_crowded() {
-            let enters = list.after == Cookie(0);
             if enters {
                 self.take_shown(list.ino);
             }
             self.show(list.ino, entries, enters);
+            return false;
         }
+        let earned = if enters { self.unused.enter(list.ino) } else { 0 };
+        self.credit = DIRECTORIES_AHEAD.min(self.credit + earned);
+        earned > 0
     }
 
     fn end_pattern_after_pause(&mut self, now: u64) {
         if now > self.listed + PATTERN_US {
             self.shown.clear();
-            self.credit = 0;
+            (self.credit, self.unused) = Default::default();
         }
     }
 
@@ -409,6 +418,7 @@ impl Ahead {
                     copies.cache.use_copy(&object, now);
                 }
                 self.expected.insert(dir, brings);
+                self.unused.add(dir, entries / ENTRIES_AHEAD);
                 return Some(page);
             }
             self.shown.remove(at);

@@ -171,6 +171,10 @@ impl MountMachine {
         // Readers of a copied file need not wait for the journal.
         used.retain(|ino| replay.op.source() != Some(*ino));
         used.extend(replay.made);
+        // The kernel takes a name's time along, and the lookup of the new name may have left no copy.
+        if let Op::Rename(rename) = &*replay.op {
+            self.cover_name(rename.new_dir, &rename.new_name);
+        }
         self.delegations.changed(&replay, records, &used, self.now);
         self.with_kernel(|kernel, mount| kernel.changed_ahead(&replay, &used, mount));
         replay.op.names().into_iter().for_each(|(dir, name)| self.cover_name(dir, name));

@@ -277,6 +277,9 @@ impl MountMachine {
         if let Some(written) = self.append_ahead(id, &cred, thread, &call) {
             return self.respond(id, Ok(written), Valid::default());
         }
+        if self.misses_new_name(&cred, &call) {
+            return self.respond(id, Err(Errno::ENOENT), Valid::default());
+        }
         self.run(id, Running::new(cred, thread, call, self.now));
     }
 

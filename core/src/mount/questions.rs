@@ -5,7 +5,7 @@
 //! need not wait for writes: see [`overlay`](super::overlay).
 
 use super::MountMachine;
-use super::call::{CallId, Want};
+use super::call::{Call, CallId, Want};
 use super::kernel::Kernel;
 use super::session::Question;
 use super::under_way::{LOADING, NOBODY, READ_AHEAD, RENEWAL};
@@ -15,6 +15,17 @@ use crate::session::Reply;
 use crate::types::{Cred, Ino, Kind, Name, Object};
 
 impl MountMachine {
+    /// Whether a call is a lookup that fails at once, because a delegated directory lacks its name. Such a name is
+    /// probably about to be made, so it gets no copy, and the kernel may not keep the answer.
+    pub(super) fn misses_new_name(&mut self, cred: &Cred, call: &Call) -> bool {
+        let Call::Ask(Query::Lookup(lookup)) = call else { return false };
+        let misses = !self.hearing.had_given_up(self.now) && self.delegations.is_first_miss(cred, lookup, self.now);
+        if misses {
+            self.copies.count_answered();
+        }
+        misses
+    }
+
     pub(super) fn ask(&mut self, id: CallId, cred: Cred, query: Query) {
         let (now, subject) = (self.now, query.subject());
         let reads_pages = self.calls.get(id).and_then(|running| running.call.reads_pages());
@@ -37,7 +48,9 @@ impl MountMachine {
         } else if let Some(reply) = self.copies.answer(&self.delegations.records, &cred, &query, now) {
             self.cover_answer(&query, &reply);
             self.cover_listing(&query, &reply);
-            self.ahead.hit(&query, &reply, &self.copies, now);
+            if self.ahead.hit(&query, &reply, &self.copies, now) {
+                self.ask_ahead();
+            }
             // A rename hands a name's time on. If lookups renewed it, a chain of renames could put the return off for ever.
             let is_leaving = matches!(&query, Query::Lookup(lookup) if self.delegations.is_leaving(lookup.dir));
             return self.go_on(id, |running| running.answered(reply, !is_leaving, now));

@@ -158,6 +158,10 @@ impl Copies {
         answer(self.cache.inode(ino)?).inspect(|_| self.stats.answered_here += 1)
     }
 
+    pub(super) fn count_answered(&mut self) {
+        self.stats.answered_here += 1;
+    }
+
     pub(super) fn count_asked(&mut self) {
         self.stats.asked += 1;
     }

@@ -24,6 +24,7 @@ mod lease;
 mod leaving;
 mod loading;
 mod losses;
+mod misses;
 mod predict;
 mod requests;
 mod series;
@@ -38,16 +39,17 @@ use super::io::Durable;
 use super::records::Records;
 use crate::limits::{INLINE_WRITE_MAX, RESERVED_AT_ONCE};
 use crate::meta::locks::FileLocks;
-use crate::meta::ops::{Delegate, DelegateLarge, Forward, Replay, Reserve, Write};
-use crate::meta::{Answer, Inode, Key, Memory, Op, Query, Step, Txn, Value, delegation};
+use crate::meta::ops::{Delegate, DelegateLarge, Forward, Lookup, LookupName, Replay, Reserve, Write};
+use crate::meta::{Answer, Inode, Key, Memory, Op, Query, Step, Stop, Txn, Value, delegation};
 use crate::session::Reply;
-use crate::types::{Attr, Cred, Ino, Name, Object, SessionId, Stamp, Version};
+use crate::types::{Attr, Cred, Errno, Ino, Name, Object, SessionId, Stamp, Version};
 use budget::Budget;
 use habits::Habits;
 use handover::Handover;
 use lease::Lease;
 use loading::Loading;
 use losses::Losses;
+use misses::Misses;
 use predict::makes_an_object;
 use series::Series;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -70,6 +72,7 @@ pub(super) struct Delegations {
     pub(super) loading: Loading,
     pub(super) handover: Handover,
     habits: Habits,
+    misses: Misses,
     series: Series,
     budget: Budget,
     /// The reserved inode numbers that were not used yet, and the time from which more may be asked for.
@@ -328,6 +331,22 @@ impl Delegations {
     pub(super) fn known_lock(&self, query: &Query) -> Option<Reply> {
         let Query::GetLock(get) = query else { return None };
         get.run(&mut Txn::new(&self.records, Stamp::default()), &Cred::ROOT).ok().map(Reply::Done)
+    }
+
+    /// Whether a lookup fails because a delegated directory lacks the name, and no program has missed that name lately.
+    pub(super) fn is_first_miss(&mut self, cred: &Cred, lookup: &Lookup, now: u64) -> bool {
+        let (dir, LookupName::Name(name)) = (lookup.dir, &lookup.name) else { return false };
+        let is_first = self.covers(dir)
+            && self.records.found_by(dir, name).is_none()
+            && self.misses.note(dir, name)
+            && matches!(
+                lookup.run(&mut Txn::new(&self.records, Stamp::default()), cred),
+                Err(Stop::Errno(Errno::ENOENT))
+            );
+        if is_first {
+            self.records.is_read(dir, now);
+        }
+        is_first
     }
 
     /// Puts the mount's own attributes of delegated objects into a node's answer. Returns `false` if the mount does

@@ -239,6 +239,34 @@ fn a_walk_that_stops_has_little_asked_in_vain() {
 }
 
 #[test]
+fn the_guesses_stay_ahead_of_a_long_walk_and_end_with_it() {
+    let mut reader = Reader::new(&[20, 50]);
+    let mut walked = 0;
+    for upper in reader.list(Ino::ROOT).into_iter().take(10) {
+        for lower in reader.list(upper) {
+            reader.list(lower);
+            reader.round_trip();
+        }
+        walked += 1 + 50;
+    }
+    (0..10).for_each(|_| reader.round_trip());
+    assert_eq!(reader.script.mount.stats().asked, 2, "only the root and its first directory are missed");
+    assert!(reader.questions <= 2 + walked + 64, "{}", reader.questions);
+}
+
+#[test]
+fn a_program_that_lists_one_directory_again_and_again_earns_no_guesses() {
+    let mut reader = Reader::new(&[150]);
+    let below = reader.list(Ino::ROOT);
+    reader.list(below[0]);
+    for _ in 0..100 {
+        reader.list(below[1]);
+        reader.round_trip();
+    }
+    assert_eq!(reader.questions, 2 + 64);
+}
+
+#[test]
 fn a_slow_walk_waits_for_as_few_directories_as_a_fast_one() {
     let asked = |pause| {
         let mut reader = Reader::new(&[150]);

@@ -118,6 +118,13 @@ impl Script {
         self.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(DIR)))
     }
 
+    /// Looks a missing name up until the mount gives it a copy.
+    fn miss_twice(&mut self, text: &str) {
+        let lookup = Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name(text)) }.into());
+        self.call(lookup.clone());
+        self.call(lookup);
+    }
+
     /// Whether a write to the file ends at once.
     pub(super) fn writes_ahead(&mut self) -> bool {
         let data = Bytes::from_static(b"bytes");
@@ -166,6 +173,31 @@ fn a_write_goes_to_the_log_after_a_slow_request_has_brought_nothing() {
 }
 
 #[test]
+fn a_first_miss_leaves_no_copy_and_still_needs_the_permission_to_search() {
+    let mut s = Script::with_a_new_file();
+    let look_up = |s: &mut Script, text| {
+        s.out.clear();
+        s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name(text)) }.into()));
+        s.outcomes().pop().and_then(|(_, outcome)| outcome.err())
+    };
+    let copies = s.mount.stats().copies;
+    assert_eq!((look_up(&mut s, "one"), s.mount.stats().copies), (Some(Errno::ENOENT), copies));
+    s.mount.delegations.records.keep([(Key::Inode(DIR), Some(Value::Inode(inode(Kind::Directory, 0o666))))], s.now);
+    assert_eq!(look_up(&mut s, "two"), Some(Errno::EACCES));
+}
+
+#[test]
+fn a_rename_takes_its_time_to_a_name_that_no_node_lists() {
+    let (mut s, new_name) = (Script::with_a_new_file(), name("new"));
+    s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(new_name.clone()) }.into()));
+    let names = [Name::first(), new_name.clone()].map(|name| Object::Entry(DIR, name));
+    let until = s.mount.copies.cache.times(&names[0]).unwrap().until;
+    s.call(Call::Do(Rename { dir: DIR, name: Name::first(), new_dir: DIR, new_name, how: RenameHow::Replace }.into()));
+    assert!(until > s.now && s.mount.copies.cache.is_own(&names[1]));
+    assert_eq!(s.mount.copies.cache.times(&names[1]).unwrap().until, until);
+}
+
+#[test]
 fn the_kernel_keeps_no_name_of_a_leaving_directory() {
     let (mut s, lookup) =
         (Script::knowing_the_directory(false), Lookup { dir: DIR, name: LookupName::Name(Name::first()) });
@@ -174,7 +206,7 @@ fn the_kernel_keeps_no_name_of_a_leaving_directory() {
         s.call(Call::Ask(lookup.clone().into()));
         s.valid().is_some_and(|valid| valid.entry > 0)
     };
-    assert!(is_kept(&mut s));
+    assert_eq!([is_kept(&mut s), is_kept(&mut s)], [false, true], "only a second miss is worth a copy");
     s.says(ToMount::Reclaim(vec![DIR]));
     assert!(!is_kept(&mut s));
 }
@@ -188,7 +220,7 @@ fn the_kernel_keeps_a_name_of_a_delegated_directory_for_longer_while_no_recall_w
         s.valid().map(|valid| [valid.entry, valid.attr].map(|until| until.saturating_sub(s.now))).unwrap()
     };
     assert_eq!(kept_us(&mut s, Name::first()), [830_000, 100_000], "the lease of a second, less its margins");
-    assert_eq!(kept_us(&mut s, name("absent")), [100_000, 0]);
+    assert_eq!([(); 2].map(|()| kept_us(&mut s, name("absent"))), [[0, 0], [100_000, 0]]);
 
     let contested = |s: &mut Script| s.says(ToMount::Recall(vec![Object::Entry(Ino::ROOT, name("job"))]));
     let old_kernel = |s: &mut Script| s.mount.set_expires_names(false);
@@ -319,7 +351,7 @@ fn a_change_during_a_handover_follows_the_return() {
 #[test]
 fn a_change_goes_on_as_soon_as_the_kernel_has_to_forget_a_name_in_its_directory() {
     let mut s = Script::knowing_the_directory(false);
-    s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name("absent")) }.into()));
+    s.miss_twice("absent");
     s.says(ToMount::Reclaim(vec![DIR]));
     let offer = |message| if let ToNode::Keep { id, .. } = message { Some(id) } else { None };
     let id = s.told().into_iter().find_map(offer).expect("an offer");
@@ -447,7 +479,7 @@ fn lookups_in_a_delegated_directory_fill_no_more_than_the_cache() {
     let mut s = Script::knowing_the_directory(false);
     s.mount.set_caching(Caching { bytes: 20_000, guesses: true });
     for number in 0..1_000 {
-        s.call(Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name(&number.to_string())) }.into()));
+        s.miss_twice(&number.to_string());
     }
     assert!((10..100).contains(&s.mount.stats().copies), "{:?}", s.mount.stats());
 }
