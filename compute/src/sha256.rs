@@ -26,7 +26,7 @@ pub fn checked_name(name: &[u8]) -> (&'static [u8], Vec<u8>) {
         b'\r' => b"\\r".to_vec(),
         byte => vec![*byte],
     });
-    let escaped: Vec<u8> = b"  ".iter().copied().chain(escaped).chain([b'\n']).collect();
+    let escaped: Vec<u8> = b"  ".iter().copied().chain(escaped).chain(*b"\n").collect();
     let mark: &[u8] = if escaped.len() == name.len() + 3 { b"" } else { b"\\" };
     (mark, escaped)
 }

@@ -91,7 +91,7 @@ proptest! {
     fn a_snapshot(how in damage()) {
         let dir = tempfile::tempdir().unwrap();
         let parts: Vec<Part> = state(dir.path()).export().map(Result::unwrap).collect();
-        let parts = postcard::from_bytes::<Vec<Part>>(&damaged(postcard::to_allocvec(&parts).unwrap(), &how));
+        let parts = postcard::from_bytes::<Vec<Part>>(&damaged(postcard::to_vec(&parts).unwrap(), &how));
         let mut import = Import::begin(&dir.path().join("copy")).unwrap();
         if parts.into_iter().flatten().all(|part| import.add(part).is_ok()) {
             let _refused_or_taken = import.finish(CACHE, None);

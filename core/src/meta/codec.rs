@@ -5,7 +5,7 @@
 //! is one byte for the format, followed by postcard.
 
 use super::{Key, Value};
-use crate::types::{BadName, Cookie, Ino, Name, SessionId, SliceId, XattrName};
+use crate::types::{BadName, Cookie, Ino, Name, SessionId, SliceId, Undecodable, XattrName};
 use std::cmp::Reverse;
 
 /// The format written today. If a new build must still read an older format, that format gets its own arm in
@@ -29,7 +29,9 @@ pub enum CodecError {
     #[error("an empty value")]
     Empty,
     #[error("a value that does not decode: {0}")]
-    Value(postcard::Error),
+    Value(Undecodable),
+    #[error("a value that cannot be encoded")]
+    Unencodable,
     #[error("a value with {0} bytes too many")]
     Trailing(usize),
 }
@@ -127,7 +129,7 @@ pub fn encode_value(value: &Value) -> Result<Vec<u8>, CodecError> {
 /// Appends an encoded value to a buffer.
 pub fn encode_value_into(value: &Value, bytes: &mut Vec<u8>) -> Result<(), CodecError> {
     bytes.push(FORMAT);
-    postcard::to_io(value, bytes).map(drop).map_err(CodecError::Value)
+    postcard::to_extend(value, bytes).map_err(|_| CodecError::Unencodable)
 }
 
 pub fn decode_value(bytes: &[u8]) -> Result<Value, CodecError> {
@@ -135,7 +137,7 @@ pub fn decode_value(bytes: &[u8]) -> Result<Value, CodecError> {
     if format != FORMAT {
         return Err(CodecError::UnknownFormat(format));
     }
-    let (value, rest) = postcard::take_from_bytes(body).map_err(CodecError::Value)?;
+    let (value, rest) = postcard::take_from_bytes(body).map_err(|why| CodecError::Value(why.into()))?;
     if rest.is_empty() { Ok(value) } else { Err(CodecError::Trailing(rest.len())) }
 }
 

@@ -100,7 +100,7 @@ impl<S: Store + ?Sized> Txn<'_, S> {
         self.any_directory_of(ino, &self.inode(ino)?, |mut dir| {
             let mut closed = None;
             while let Some(inode) = self.step_up(dir, &mut left)? {
-                closed = Some(dir).filter(|_| !anybody_may(rights.squash, &inode, EXEC)).or(closed);
+                closed = (!anybody_may(rights.squash, &inode, EXEC)).then_some(dir).or(closed);
                 if dir == rights.root || dir == Ino::ROOT {
                     gates.extend(closed.filter(|_| dir == rights.root));
                     break;

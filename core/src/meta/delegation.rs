@@ -33,7 +33,7 @@ use std::sync::Arc;
 pub type Records = Vec<(Key, Option<Value>)>;
 
 pub(crate) fn encode(records: &Records) -> Run<Bytes> {
-    postcard::to_extend(records, Vec::new()).map(Bytes::from).map_err(|_| damaged())
+    postcard::to_vec(records).map(Bytes::from).map_err(|_| damaged())
 }
 
 pub fn decode(records: &[u8]) -> Option<Records> {

@@ -4,6 +4,7 @@
 //! number.
 
 use super::Batch;
+use crate::types::Undecodable;
 use raft::eraftpb::Entry;
 use std::fmt;
 
@@ -142,12 +143,12 @@ fn version_of(data: &[u8]) -> Option<u32> {
 /// Encodes an entry for the log. Returns `None` if it cannot be encoded.
 pub fn encode_batch(version: u32, batch: &Batch) -> Option<Vec<u8>> {
     let name = u16::try_from(version).ok().filter(|name| name >> 15 == 0)?;
-    postcard::to_extend(batch, name.to_be_bytes().to_vec()).ok()
+    postcard::serialize_with_flavor(batch, name.to_be_bytes().to_vec()).ok()
 }
 
 /// Returns the version in which an entry was written, and its content. This build must speak that version.
-pub fn decode_batch(data: &[u8]) -> Result<(u32, Batch), postcard::Error> {
-    let version = version_of(data).ok_or(postcard::Error::DeserializeUnexpectedEnd)?;
+pub fn decode_batch(data: &[u8]) -> Result<(u32, Batch), Undecodable> {
+    let version = version_of(data).ok_or(Undecodable::CutOff)?;
     Ok((version, postcard::from_bytes(&data[NAME_BYTES..])?))
 }
 
@@ -191,7 +192,7 @@ mod tests {
             assert_eq!(all_spoken(&[entry(data), entry(Vec::new())], 0, SPEAKS), Ok(()));
         }
         assert_eq!(encode_batch(1 << 15, &batch(0)), None);
-        assert!(decode_batch(&[0]).is_err());
+        assert_eq!([&[0][..], &[0, 30, 0x80]].map(decode_batch), [const { Err(Undecodable::CutOff) }; 2]);
     }
 
     #[test]
@@ -202,7 +203,7 @@ mod tests {
         let said = unspoken.to_string();
         assert!(said.contains("version 12") && said.contains("knows 11: install the newer baton again"), "{said}");
         // A batch of today, by a build that named no version.
-        let earlier = entry(postcard::to_allocvec(&batch(1_790_000_000)).unwrap());
+        let earlier = entry(postcard::to_vec(&batch(1_790_000_000)).unwrap());
         let unspoken = all_spoken(std::slice::from_ref(&earlier), 6, SPEAKS).unwrap_err();
         assert_eq!(unspoken.found, UNNAMED);
         assert!(unspoken.to_string().contains("knows none before 10"), "{unspoken}");

@@ -26,35 +26,42 @@ macro_rules! id {
 
 id!(
     /// The id of a node of the cluster: 1 or more.
-    NodeId, "n"
+    NodeId,
+    "n"
 );
 id!(
     /// An inode number. Numbers are never used twice, so a number alone identifies one object for ever.
-    Ino, "i"
+    Ino,
+    "i"
 );
 id!(
     /// The id of a session, which lasts from a mount's first greeting until the mount says goodbye or its lease
     /// expires.
-    SessionId, "s"
+    SessionId,
+    "s"
 );
 id!(
     /// A counter of changes.
-    Version, "v"
+    Version,
+    "v"
 );
 id!(
     /// The place of a name in a directory's listing. Each directory counts its own places, and never uses one twice.
     /// Listings go from the newest name to the oldest, so a running listing skips nothing, repeats nothing and never
     /// meets names that are added meanwhile.
-    Cookie, "c"
+    Cookie,
+    "c"
 );
 id!(
     /// The id of a cluster: a random number, drawn when the cluster forms, so that no two clusters have the same.
-    ClusterId, "cluster-"
+    ClusterId,
+    "cluster-"
 );
 
 id!(
     /// The number of a row in the access list.
-    GuestId, "g"
+    GuestId,
+    "g"
 );
 
 impl Ino {

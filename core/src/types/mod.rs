@@ -19,6 +19,7 @@ mod services;
 mod space;
 mod stamp;
 mod stamper;
+mod undecodable;
 
 pub use attr::{Attr, Kind};
 pub use cred::{Cred, Owner};
@@ -39,3 +40,4 @@ pub use services::{Service, Services};
 pub use space::Space;
 pub use stamp::Stamp;
 pub(crate) use stamper::Stamper;
+pub use undecodable::Undecodable;

@@ -190,7 +190,7 @@ mod tests {
     #[test]
     fn a_name_is_stored_as_its_length_and_bytes_and_checked_when_it_is_read() {
         let name = Name::new(&[b'a', 0xff]).unwrap();
-        assert_eq!(postcard::to_extend(&name, Vec::new()).unwrap(), [2, b'a', 0xff]);
+        assert_eq!(postcard::to_vec(&name).unwrap(), [2, b'a', 0xff]);
         assert_eq!(postcard::from_bytes(&[2, b'a', 0xff]), Ok(name));
         assert!(postcard::from_bytes::<Name>(&[2, b'a', b'/']).is_err());
     }

@@ -115,10 +115,10 @@ mod tests {
 
     #[test]
     fn rights_without_a_quota_of_bytes_are_stored_as_in_earlier_formats() {
-        let earlier = postcard::to_allocvec(&(false, Ino::ROOT, Squash::None, None::<i64>, 32_u32, 32_u32)).unwrap();
-        assert_eq!(postcard::to_allocvec(&Rights::USUAL).unwrap(), earlier);
+        let earlier = postcard::to_vec(&(false, Ino::ROOT, Squash::None, None::<i64>, 32_u32, 32_u32)).unwrap();
+        assert_eq!(postcard::to_vec(&Rights::USUAL).unwrap(), earlier);
         for rights in [Rights::USUAL, Rights { requests: 1024, mebibytes: Some(u32::MAX), ..Rights::USUAL }] {
-            assert_eq!(postcard::from_bytes(&postcard::to_allocvec(&rights).unwrap()), Ok(rights));
+            assert_eq!(postcard::from_bytes(&postcard::to_vec(&rights).unwrap()), Ok(rights));
         }
     }
 }

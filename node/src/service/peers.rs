@@ -87,7 +87,7 @@ impl Peers for PeersService {
         let (chunks, stream) = mpsc::channel(8);
         let export = self.state.get().export().map(|part| {
             let part = part.map_err(|e| Status::internal(e.to_string()))?;
-            let data = postcard::to_allocvec(&part).map_err(|e| Status::internal(e.to_string()))?;
+            let data = postcard::to_vec(&part).map_err(|e| Status::internal(e.to_string()))?;
             Ok(v1::SnapshotChunk { crc: crc32c(&data), data: data.into() })
         });
         send_all(export, chunks, TAKER_PATIENCE);

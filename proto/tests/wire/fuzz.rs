@@ -41,7 +41,7 @@ fn with_extremes(bytes: &[u8], mut choice: u64) -> Vec<u8> {
     let replace = |varint: &[u8]| {
         choice = choice.rotate_left(5);
         match EXTREMES.get(choice as usize % 10) {
-            Some(extreme) if varint.len() >= 9 => postcard::to_allocvec(extreme).unwrap(),
+            Some(extreme) if varint.len() >= 9 => postcard::to_vec(extreme).unwrap(),
             _ => varint.to_vec(),
         }
     };
@@ -88,7 +88,7 @@ proptest! {
     #[test]
     fn extreme_operations_and_their_records(sent in vec((common::to_node(), any::<u64>()), 1..8), how in damage()) {
         let state = run_all(sent.iter().filter_map(|(message, choice)| {
-            let extreme = with_extremes(&postcard::to_allocvec(message).unwrap(), *choice);
+            let extreme = with_extremes(&postcard::to_vec(message).unwrap(), *choice);
             postcard::from_bytes::<ToNode>(&extreme).ok().map(v1::ToNode::from)
         }));
         for (key, value) in &state.0 {

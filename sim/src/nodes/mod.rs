@@ -111,7 +111,7 @@ impl Nodes {
             let disk = &self.all[at].disk;
             let unchecked = scene.plan.planted == Some(Planted::DamageServed);
             let Some(kept) = disk.slices.unchecked(part.id) else { continue };
-            if let Some(data) = disk.slices.get(part.id).or(Some(kept).filter(|_| unchecked)) {
+            if let Some(data) = disk.slices.get(part.id).or(unchecked.then_some(kept)) {
                 let (from, to) = (part.at as usize, (part.at + part.len) as usize);
                 return if to <= data.len() { Ok(data.slice(from..to)) } else { Err(SliceFault::Damaged) };
             }

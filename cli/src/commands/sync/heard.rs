@@ -8,7 +8,7 @@ use baton_core::meta::changes::{Change, Event, Path, What};
 use baton_fs_mount::fuse::MountWatch;
 use baton_fs_mount::tree::is_part;
 use baton_fs_mount::{NotWatched, Watch};
-use notify::{RecommendedWatcher, RecursiveMode, Watcher};
+use notify::{EventKindMask, RecommendedWatcher, RecursiveMode, Watcher};
 use std::path::PathBuf;
 use std::sync::mpsc::Sender;
 
@@ -34,11 +34,9 @@ pub(super) struct Hearing {
 
 impl Hearing {
     /// Watches a folder and everything below it. `notify` does that for new folders by itself, but it loses those that
-    /// move meanwhile, and gives up at the first one that is gone.
+    /// move meanwhile.
     pub(super) fn watch(&mut self, folder: &std::path::Path) -> notify::Result<()> {
-        const TRIES: usize = 10;
-        let mut watch = || self.watcher.watch(folder, RecursiveMode::Recursive);
-        if (1..TRIES).any(|_| watch().is_ok()) { Ok(()) } else { watch() }
+        self.watcher.watch(folder, RecursiveMode::Recursive)
     }
 }
 
@@ -57,7 +55,6 @@ pub(super) fn hear_here(folder: &std::path::Path, tell: Sender<Heard>) -> Result
     let hear = move |heard: notify::Result<notify::Event>| {
         let heard = match heard {
             Ok(event) if event.need_rescan() => Heard::Everything(Side::Here),
-            Ok(event) if event.kind.is_access() => return,
             Ok(event) => Heard::Here(event.paths),
             Err(_) => Heard::Everything(Side::Here),
         };
@@ -65,6 +62,8 @@ pub(super) fn hear_here(folder: &std::path::Path, tell: Sender<Heard>) -> Result
     };
     // Through a link, the changes in a folder would be reported under the link's name only.
     let config = notify::Config::default().with_follow_symlinks(false);
+    // Reads are no news, and they could overflow the kernel's queue.
+    let config = config.with_event_kinds(EventKindMask::CORE);
     let mounts = MountWatch::new().map_err(Failure::io("read the list of mounts"))?;
     let mut hearing = Hearing { watcher: RecommendedWatcher::new(hear, config).map_err(cannot)?, mounts };
     hearing.watch(folder).map_err(cannot)?;

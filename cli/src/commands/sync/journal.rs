@@ -259,7 +259,7 @@ fn anew(path: &Path, whose: &Whose, past: &Past) -> io::Result<BufWriter<File>> 
 }
 
 fn record<T: Serialize>(file: &mut impl Write, record: &T) -> io::Result<()> {
-    let bytes = postcard::to_stdvec(record).map_err(io::Error::other)?;
+    let bytes = postcard::to_vec(record).map_err(io::Error::other)?;
     file.write_all(&(bytes.len() as u32).to_le_bytes())?;
     file.write_all(&crc32c(&bytes).to_le_bytes())?;
     file.write_all(&bytes)

@@ -60,10 +60,10 @@ impl News<'_> {
             engine.look_at_all(Side::There)?;
         }
         let at = engine.sides.here.at(path);
-        let is_folder = || at.symlink_metadata().is_ok_and(|about| about.is_dir());
-        if let Some(hearing) = self.hearing.as_mut().filter(|_| is_folder())
+        if let Some(hearing) = &mut self.hearing
+            && at.symlink_metadata().is_ok_and(|about| about.is_dir())
             && let Err(error) = hearing.watch(&at)
-            && is_folder()
+            && !matches!(error.kind, notify::ErrorKind::PathNotFound)
         {
             engine.report.trouble(&not_watched(&at, &error));
         }

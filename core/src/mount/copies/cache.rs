@@ -281,7 +281,7 @@ impl Cache {
         }
         for fact in fact.parts().filter(|fact| is_wanted(&fact.object)) {
             let is_of_use = !fact.shrinks() && !fact.is_rights_of_file();
-            self.keep(fact.object, Some(fact.record).filter(|_| is_of_use), Held::new, room, times.used);
+            self.keep(fact.object, is_of_use.then_some(fact.record), Held::new, room, times.used);
         }
     }
 

@@ -56,7 +56,7 @@ impl Script {
 
     fn directory_comes(&mut self) {
         let records = vec![(Key::Inode(DIR), Some(Value::Inode(inode(Kind::Directory, 0o777))))];
-        let records = postcard::to_stdvec(&records).unwrap().into();
+        let records = postcard::to_vec(&records).unwrap().into();
         let answer = Answer::Records { answer: Box::new(Answer::Attr(attr(DIR.0))), records };
         self.says(ToMount::Replies(vec![(3, Reply::Done(answer))]));
     }
@@ -166,7 +166,7 @@ fn a_write_goes_to_the_log_after_a_slow_request_has_brought_nothing() {
     s.says(ToMount::Replies(vec![(3, Reply::Failed(Errno::EIO))]));
     assert!(matches!(Vec::from_iter(s.mount.session.commands().ops())[..], [Op::Delegate(_)]));
     s.wait(1_100_000);
-    let records = postcard::to_stdvec(&Vec::<(Key, Option<Value>)>::new()).unwrap().into();
+    let records = postcard::to_vec(&Vec::<(Key, Option<Value>)>::new()).unwrap().into();
     s.says(ToMount::Replies(vec![(4, Reply::Done(Answer::Records { answer: Box::new(Answer::Done), records }))]));
     let ops = Vec::from_iter(s.mount.session.commands().ops());
     assert!(matches!(ops[..], [Op::Write(_)]), "{ops:?}");

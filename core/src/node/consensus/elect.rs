@@ -276,7 +276,7 @@ impl Consensus {
 
     /// Returns the newest version that a node speaks, if it was heard from recently.
     pub(in crate::node) fn speaks_up_to(&self, node: NodeId, now: u64) -> Option<u32> {
-        let own = Some(self.config.speaks.newest).filter(|_| node == self.config.id);
+        let own = (node == self.config.id).then_some(self.config.speaks.newest);
         own.or_else(|| self.said_lately(node, now).map(|promised| promised.speaks))
     }
 

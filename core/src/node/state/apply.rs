@@ -9,7 +9,7 @@ use crate::meta::{Key, Value};
 use crate::node::load::Load;
 use crate::protocol::{Batch, decode_batch};
 use crate::session::Reply;
-use crate::types::{Cred, Stamp};
+use crate::types::{Cred, Stamp, Undecodable};
 use raft::eraftpb::Entry;
 use std::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ impl State {
         }
     }
 
-    fn begin_entry(&mut self, entry: &Entry) -> Result<(), postcard::Error> {
+    fn begin_entry(&mut self, entry: &Entry) -> Result<(), Undecodable> {
         let at = (entry.index, entry.term);
         debug_assert!(entry.index <= self.applied.0 + 1, "entries are applied one after the other");
         if entry.index <= self.applied.0 {

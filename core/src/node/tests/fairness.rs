@@ -271,7 +271,7 @@ fn many_groups_make_no_large_entry_and_no_large_message() {
         for (_, _, message) in &cluster.sent {
             let bytes = match message {
                 ToPeer::Raft(message) => message.entries.iter().map(|entry| entry.data.len()).max().unwrap_or(0),
-                ToPeer::Commands(commands) => postcard::to_allocvec(commands).unwrap().len(),
+                ToPeer::Commands(commands) => postcard::to_vec(commands).unwrap().len(),
                 _ => 0,
             };
             assert!(bytes < 2 * BATCH_BYTES_MAX, "{bytes} bytes at once");

@@ -1,6 +1,7 @@
 //! Fetches the whole state of a peer.
 
 use crate::storage::state::snapshot::Part;
+use baton_core::types::Undecodable;
 use baton_proto::checksum::crc32c;
 use baton_proto::v1::peers_client::PeersClient;
 use baton_proto::{Addressee, MESSAGE_MAX, SnapshotRequest, v1};
@@ -34,7 +35,8 @@ pub(super) async fn fetch_snapshot(
         if crc32c(&chunk.data) != chunk.crc {
             return Err("a chunk was damaged on the way".into());
         }
-        let part: Part = postcard::from_bytes(&chunk.data).map_err(|e| format!("a chunk is not understood: {e}"))?;
+        let part: Part = postcard::from_bytes(&chunk.data)
+            .map_err(|why| format!("a chunk is not understood: {}", Undecodable::from(why)))?;
         let tell = tell.clone();
         // The receiver writes at the pace of its disk, and waiting for the receiver must not block the runtime.
         let sent = tokio::task::spawn_blocking(move || tell.send(Ok(part)).is_ok()).await;

@@ -94,7 +94,7 @@ fn decode_header(bytes: &[u8], segment: u32, offset: u64) -> Option<Header> {
         return None;
     }
     let id = SliceId { session: SessionId(long(16)?), number: long(24)? };
-    let sums = header[FIXED..].chunks_exact(4).map(|sum| u32::from_le_bytes([sum[0], sum[1], sum[2], sum[3]]));
+    let sums = header[FIXED..].as_chunks().0.iter().copied().map(u32::from_le_bytes);
     Some(Header { id, len, sums: sums.collect() })
 }
 

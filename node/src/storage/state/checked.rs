@@ -9,6 +9,7 @@
 use crate::storage::sync_and_uncache;
 use crate::unpoisoned::unpoisoned;
 use baton_proto::checksum::{crc32c, crc32c_append};
+use redb::{BackendError, StorageBackend};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
 use std::io;
@@ -92,26 +93,26 @@ fn sum(block: &[u8]) -> u32 {
     if block.len() == BLOCK { sum } else { crc32c_append(sum, &[0; BLOCK][block.len()..]) }
 }
 
-impl redb::StorageBackend for CheckedFile {
-    fn len(&self) -> io::Result<u64> {
+impl StorageBackend for CheckedFile {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(unpoisoned(self.sums.read()).len)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let sums = unpoisoned(self.sums.read());
         if offset.is_multiple_of(BLOCK as u64) && out.len().is_multiple_of(BLOCK) {
             self.file.read_exact_at(out, offset)?;
-            return sums.check(offset, out);
+            return Ok(sums.check(offset, out)?);
         }
         if offset + out.len() as u64 > sums.len {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         let (whole, at) = self.blocks_around(&sums, offset, out.len())?;
         out.copy_from_slice(&whole[at..at + out.len()]);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut sums = unpoisoned(self.sums.write());
         let end = len / BLOCK as u64 * BLOCK as u64;
         let last = if len < sums.len && len > end {
@@ -130,11 +131,11 @@ impl redb::StorageBackend for CheckedFile {
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.file.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let mut sums = unpoisoned(self.sums.write());
         let (mut whole, at) = if offset.is_multiple_of(BLOCK as u64) && data.len().is_multiple_of(BLOCK) {
             (Vec::new(), 0)
@@ -163,7 +164,6 @@ impl redb::StorageBackend for CheckedFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use redb::StorageBackend;
 
     #[test]
     fn written_blocks_are_read_back_and_changed_ones_are_told() {
@@ -194,7 +194,7 @@ mod tests {
         model.resize(12_288, 0);
         assert_eq!(read(&file, 0, 12_288).unwrap(), model);
         File::options().write(true).open(&path).unwrap().write_all_at(&[99], 5_000).unwrap();
-        assert_eq!(read(&file, 4096, 4096).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        std::assert_matches!(read(&file, 4096, 4096), Err(BackendError::Io(why)) if why.kind() == io::ErrorKind::InvalidData);
         assert_eq!(read(&file, 8_192, 4096).unwrap(), model[8_192..]);
         drop(file);
         let file = CheckedFile::open(&path).unwrap().unwrap();

@@ -32,7 +32,7 @@ use super::{Mark, StorageError, sync_folder};
 use crate::unpoisoned::unpoisoned;
 use baton_core::meta::{Fault, Key, Store, Value};
 use checked::CheckedFile;
-use redb::{Database, Durability, ReadableDatabase};
+use redb::{CompactionMode, Database, Durability, ReadableDatabase};
 use std::borrow::Borrow;
 use std::os::unix::fs::MetadataExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -92,7 +92,7 @@ impl State {
         const WHAT: &str = "shrink the state";
         let State { mut db, path, view, imported_over, trouble } = self;
         drop(view);
-        guard(WHAT, &path, || db.compact().map_err(told))?;
+        guard(WHAT, &path, || db.compact(CompactionMode::Balanced).map_err(told))?;
         let view = guard(WHAT, &path, || View::of(&db, &path, &trouble))?;
         Ok(State { db, path, view: RwLock::new(Arc::new(view)), imported_over, trouble })
     }

@@ -107,8 +107,8 @@ fn read_about<const N: usize>(
     if bytes.len() != 8 * N {
         return Err(damage(format!("its '{key}' has the wrong length")));
     }
-    for (word, bytes) in words.iter_mut().zip(bytes.chunks_exact(8)) {
-        *word = bytes.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
+    for (word, bytes) in words.iter_mut().zip(bytes.as_chunks().0) {
+        *word = u64::from_le_bytes(*bytes);
     }
     Ok(words)
 }

@@ -4,7 +4,7 @@ use super::why::{Why, told, undecoded};
 use crate::storage::{Mark, StorageError};
 use baton_core::meta::{CodecError, Fault, Key, Store, Value, decode_key, decode_value, encode_key};
 use baton_core::view::{Base, Freeze};
-use redb::{Database, ReadOnlyTable, ReadableDatabase};
+use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,7 +54,7 @@ impl View {
     ) -> Result<Vec<(Key, Value)>, Why> {
         let (from, to) = (encode_key(from), encode_key(to));
         let mut pairs = Vec::new();
-        for pair in self.table.range::<&[u8]>(from.as_slice()..to.as_slice()).map_err(told)? {
+        for pair in self.table.range(from.as_slice()..to.as_slice()).map_err(told)? {
             if pairs.len() >= max {
                 break;
             }

@@ -368,7 +368,7 @@ fn a_holder_grants_locks_by_itself_and_others_respect_them() {
         std::thread::sleep(Duration::from_millis(500));
         let is_done = locker.is_finished();
         signal_all(&mut cluster, Signal::CONT);
-        Some(locker.join().unwrap().unwrap()).filter(|_| is_done)
+        is_done.then_some(locker.join().unwrap().unwrap())
     });
     assert_eq!(try_lock(&theirs), Err(Errno::AGAIN));
 

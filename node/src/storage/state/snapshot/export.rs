@@ -4,6 +4,7 @@ use crate::storage::state::tables::FORMAT;
 use crate::storage::state::why::{Why, guard, told};
 use crate::storage::state::{State, View};
 use crate::storage::{Mark, StorageError};
+use redb::ReadableTable;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ impl Export {
     fn pairs_after(&self, last: Option<&[u8]>) -> Result<Vec<Pair>, Why> {
         let from = last.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut pairs, mut bytes) = (Vec::new(), 0);
-        for pair in self.view.table.range::<&[u8]>((from, Bound::Unbounded)).map_err(told)? {
+        for pair in self.view.table.range((from, Bound::Unbounded)).map_err(told)? {
             let (key, value) = pair.map_err(told)?;
             unseal(key.value(), value.value())?;
             bytes += key.value().len() + value.value().len();
