@@ -152,11 +152,9 @@ fn under_test() -> PathBuf {
     std::env::var_os("BATON_UNDER_TEST").map_or_else(|| beside_the_test("baton-under-test"), PathBuf::from)
 }
 
-/// Returns the path of a program of the same build. Test programs lie in `deps`, and the others beside that folder.
+/// Returns the path of a program of the same build. Cargo puts programs into the profile's folder, and tests somewhere below it.
 pub(crate) fn beside_the_test(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a test knows where it is");
-    let folder = test.ancestors().skip(1).find(|folder| !folder.ends_with("deps")).expect("a folder of the build");
-    let program = folder.join(name);
-    assert!(program.is_file(), "{} is missing: build it with cargo build -p baton-tests --bins", program.display());
-    program
+    let program = test.ancestors().skip(1).map(|folder| folder.join(name)).find(|program| program.is_file());
+    program.unwrap_or_else(|| panic!("no folder above {} has {name}: build it with cargo build -p baton-tests --bins", test.display()))
 }

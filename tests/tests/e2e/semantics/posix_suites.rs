@@ -52,7 +52,7 @@ fn tool(name: &str, version: &str) -> PathBuf {
         return PathBuf::from(named);
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let tools = target().join("tools");
+    let tools = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("tools");
     let mut folders: Vec<PathBuf> = std::env::split_paths(&path).collect();
     folders.push(tools.join("bin"));
     if let Some(found) = folders.iter().map(|folder| folder.join(name)).find(|program| program.is_file()) {
@@ -63,12 +63,6 @@ fn tool(name: &str, version: &str) -> PathBuf {
     let installed = install.env("CARGO_TARGET_DIR", tools.join("build")).status().expect("cargo starts");
     assert!(installed.success(), "{name} {version} is not installed, and cargo install failed");
     tools.join("bin").join(name)
-}
-
-/// Returns the build folder: test programs lie in its `PROFILE/deps`.
-fn target() -> PathBuf {
-    let test = std::env::current_exe().expect("a test knows where it is");
-    test.ancestors().nth(3).expect("target/PROFILE/deps/TEST").to_owned()
 }
 
 struct Tally {
