@@ -119,7 +119,7 @@ mod tests {
             let mut cuts: Vec<usize> = at.iter().map(|at| at.index(bytes.len() + 1)).collect();
             cuts.extend([0, bytes.len()]);
             cuts.sort();
-            let parts: Vec<&[u8]> = cuts.windows(2).map(|cut| &bytes[cut[0]..cut[1]]).collect();
+            let parts: Vec<&[u8]> = cuts.array_windows().map(|&[from, to]| &bytes[from..to]).collect();
             prop_assert_eq!(of(&parts), of(&[&bytes]));
         }
 

@@ -30,7 +30,7 @@ fn freed_at_once(files: u64, fill: impl Fn(Ino) -> Vec<Op>) -> u64 {
         cluster.pass(TICK_US);
     }
     assert_eq!((inodes.first(), inodes.last()), (Some(&(files + 1)), Some(&1)));
-    inodes.windows(2).map(|ticks| ticks[0] - ticks[1]).max().unwrap()
+    inodes.array_windows().map(|[before, after]| before - after).max().unwrap()
 }
 
 #[test]

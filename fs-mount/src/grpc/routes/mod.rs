@@ -30,7 +30,8 @@ const OVERHEAD: u64 = 128 << 10;
 /// A detour is late after this many times its expected time, and this time on top.
 const SLACK: f64 = 3.0;
 const PATIENCE: Duration = Duration::from_millis(300);
-/// The most other nodes that take one mount's new slices. Each sends a slice on twice, so two links already match the mount's.
+/// The most other nodes that take one mount's new slices.
+/// Each sends a slice on twice, so two links already match the mount's.
 const PRIMARIES_MAX: usize = 3;
 
 #[derive(Clone, Copy)]

@@ -3,8 +3,7 @@
 use super::error::FolderError;
 use super::identity::IDENTITY;
 use crate::storage::sync_folder;
-use rustix::fs::{FlockOperation, flock};
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -81,10 +80,10 @@ pub(super) fn lock(path: &Path) -> Result<File, FolderError> {
         .write(true)
         .open(&name)
         .map_err(FolderError::io("write to the data folder's lock", &name))?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(FolderError::Locked { path: path.to_owned() }),
-        Err(errno) => Err(FolderError::io("lock", &name)(errno.into())),
+        Err(TryLockError::WouldBlock) => Err(FolderError::Locked { path: path.to_owned() }),
+        Err(TryLockError::Error(why)) => Err(FolderError::io("lock", &name)(why)),
     }
 }
 

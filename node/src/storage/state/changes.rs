@@ -78,7 +78,7 @@ fn count_removed<V: Borrow<Option<Value>>>(table: &Table<'_>, changes: &[Change<
 
 /// Returns the first changes, as long as their keys rise.
 fn rising<V>(changes: &[Change<V>]) -> impl Iterator<Item = &Change<V>> {
-    let later = changes.windows(2).take_while(|pair| pair[0].0 < pair[1].0).map(|pair| &pair[1]);
+    let later = changes.array_windows().take_while(|[one, next]| one.0 < next.0).map(|[_, next]| next);
     changes.first().into_iter().chain(later)
 }
 

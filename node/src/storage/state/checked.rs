@@ -10,8 +10,7 @@ use crate::storage::sync_and_uncache;
 use crate::unpoisoned::unpoisoned;
 use baton_proto::checksum::{crc32c, crc32c_append};
 use redb::{BackendError, StorageBackend};
-use rustix::fs::{FlockOperation, flock};
-use std::fs::File;
+use std::fs::{File, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -38,8 +37,8 @@ impl CheckedFile {
     /// Opens or makes the file. Returns `None` if another process has it open.
     pub(super) fn open(path: &Path) -> io::Result<Option<CheckedFile>> {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Err(rustix::io::Errno::WOULDBLOCK) => return Ok(None),
+        match file.try_lock() {
+            Err(TryLockError::WouldBlock) => return Ok(None),
             outcome => outcome?,
         }
         sync_and_uncache(&file)?;
@@ -164,6 +163,7 @@ impl StorageBackend for CheckedFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn written_blocks_are_read_back_and_changed_ones_are_told() {
@@ -194,7 +194,8 @@ mod tests {
         model.resize(12_288, 0);
         assert_eq!(read(&file, 0, 12_288).unwrap(), model);
         File::options().write(true).open(&path).unwrap().write_all_at(&[99], 5_000).unwrap();
-        std::assert_matches!(read(&file, 4096, 4096), Err(BackendError::Io(why)) if why.kind() == io::ErrorKind::InvalidData);
+        let page = read(&file, 4096, 4096);
+        assert_matches!(page, Err(BackendError::Io(why)) if why.kind() == io::ErrorKind::InvalidData);
         assert_eq!(read(&file, 8_192, 4096).unwrap(), model[8_192..]);
         drop(file);
         let file = CheckedFile::open(&path).unwrap().unwrap();
