@@ -13,6 +13,7 @@ use baton_core::types::{Attr, Cookie, Cred, Errno, Ino, Kind, Name, NodeId, Owne
 use bytes::Bytes;
 use model::{Id, Model, Move, Node, Outcome, Path};
 use proptest::prelude::*;
+use std::assert_matches;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -350,7 +351,7 @@ fn resize(baton: &mut Baton, path: &[String], size: u16) -> Outcome {
 fn settle_some(baton: &mut Baton, path: &[String]) -> Outcome {
     if let Ok(ino) = baton.find(path) {
         let (answer, changes) = baton.step(&Op::from(Settle { ino }));
-        assert!(matches!(answer, Ok(Answer::Done | Answer::Unfinished)), "{answer:?}");
+        assert_matches!(answer, Ok(Answer::Done | Answer::Unfinished));
         baton.store.apply(changes);
     }
     Ok(())

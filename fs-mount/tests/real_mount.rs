@@ -11,6 +11,7 @@ use baton_core::mount::Call;
 use baton_fs_mount::fuse::{Caller, Kept, MountError, MountOptions, OnDone, Who, mount};
 use rustix::fs::{FallocateFlags, RenameFlags, SeekFrom, XattrFlags};
 use rustix::mount::UnmountFlags;
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write};
@@ -239,14 +240,14 @@ fn a_mount_point_is_used_once_and_given_back() {
     let fs = Fs::new();
     let root = fs.root().to_owned();
     let again = mount(Arc::new(Nobody), &root, &MountOptions { nonempty: true, ..Default::default() }, 1);
-    assert!(matches!(again, Err(MountError::AlreadyMounted { .. })), "{again:?}");
+    assert_matches!(again, Err(MountError::AlreadyMounted { .. }));
     let open = File::create(fs.path("open")).unwrap();
-    assert!(matches!(fs.mounted.unmount(), Err(MountError::Busy(_))));
+    assert_matches!(fs.mounted.unmount(), Err(MountError::Busy(_)));
     assert!(fs.path("open").exists());
     drop(open);
     // The kernel may close a file a moment after close(2) returned.
     while let Err(error) = fs.mounted.unmount() {
-        assert!(matches!(error, MountError::Busy(_)), "{error}");
+        assert_matches!(error, MountError::Busy(_));
         std::thread::yield_now();
     }
     fs.mounted.join().unwrap();

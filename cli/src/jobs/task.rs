@@ -131,6 +131,7 @@ impl Task {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn job(function: JobFunction, text: &'static str, inputs: &[&'static str]) -> Job {
         let inputs =
@@ -165,7 +166,7 @@ mod tests {
             Job { text: vec![b'1'; JOB_BYTES_MAX].into(), ..job(JobFunction::Sum, "", &[]) },
             Job { output: vec![b'x'; 300].into(), ..job(JobFunction::Sum, "1", &[]) },
         ] {
-            assert!(matches!(Task::of(&bad), Err(Trouble::Wrong(_))), "{bad:?}");
+            assert_matches!(Task::of(&bad), Err(Trouble::Wrong(_)), "{bad:?}");
         }
     }
 }

@@ -415,6 +415,7 @@ mod tests {
     use crate::meta::Memory;
     use crate::meta::testing::{World, name};
     use crate::types::Cred;
+    use std::assert_matches;
 
     fn world() -> (World, Ino) {
         let mut world = World::new();
@@ -442,9 +443,9 @@ mod tests {
     #[test]
     fn a_wrong_count_is_found() {
         let found = damaged(|store, file| inode(store, file).nlink = 2);
-        assert!(matches!(found[..], [Problem::Links { counted: 2, found: 1, .. }]), "{found:?}");
+        assert_matches!(found[..], [Problem::Links { counted: 2, found: 1, .. }]);
         let found = damaged(|store, _| inode(store, Ino::ROOT).size = 7);
-        assert!(matches!(found[..], [Problem::Entries { counted: 7, found: 2, .. }]), "{found:?}");
+        assert_matches!(found[..], [Problem::Entries { counted: 7, found: 2, .. }]);
         let found = damaged(|store, file| inode(store, file).allocated = 9);
         assert_eq!(found.len(), 2, "{found:?}");
     }

@@ -201,6 +201,7 @@ impl Op {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_short_write_does_not_keep_its_message_in_memory() {
@@ -211,6 +212,6 @@ mod tests {
         assert!(!message.is_unique());
         op.copy_payload();
         assert!(message.is_unique());
-        assert!(matches!(op.plain(), Op::Write(Write { data: WriteData::Inline(bytes), .. }) if bytes[..] == [7]));
+        assert_matches!(op.plain(), Op::Write(Write { data: WriteData::Inline(bytes), .. }) if bytes[..] == [7]);
     }
 }

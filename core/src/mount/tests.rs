@@ -21,6 +21,7 @@ use crate::meta::{Answer, Fact, Layout, Memory, Op, Piece, PieceSource, Query, R
 use crate::session::{Reply, ToNode};
 use crate::types::{Attr, Kind, Name, NodeId, SliceId, Stamp, Version};
 use bytes::Bytes;
+use std::assert_matches;
 
 /// Returns the reply of a node with this state, and the copies if it `lends` them.
 fn answer_from(state: &Memory, query: &Query, lends: bool) -> (Reply, Vec<Fact>) {
@@ -159,7 +160,7 @@ fn unanswered_commands_are_sent_again_on_a_new_stream() {
     s.give(Input::Unlinked);
     s.out.clear();
     s.give(Input::Linked);
-    assert!(matches!(s.told()[..], [ToNode::Hello { session: Some(SessionId(1)), .. }]));
+    assert_matches!(s.told()[..], [ToNode::Hello { session: Some(SessionId(1)), .. }]);
     s.welcome(1);
     assert_eq!(s.numbers(), [(2, 1), (3, 1)]);
 }
@@ -337,7 +338,7 @@ fn another_session_for_the_same_greeting_means_that_this_one_is_over() {
     let command = s.unlink();
     s.out.clear();
     s.welcome_for(7, 2);
-    assert!(matches!(s.out[0], Output::Fenced { lost: 1, .. }));
+    assert_matches!(s.out[0], Output::Fenced { lost: 1, .. });
     assert!(s.out.iter().any(|o| matches!(o, Output::Tell(ToNode::Hello { session: None, nonce, .. }) if *nonce != 7)));
     assert_eq!(s.outcomes(), [(command, Err(Errno::EIO))]);
 }
@@ -349,7 +350,7 @@ fn a_fenced_mount_fails_what_may_have_happened_and_begins_anew() {
     let question = s.call(Call::Ask(Query::GetAttr(GetAttr { ino: Ino(5) })));
     s.out.clear();
     s.gone(1);
-    assert!(matches!(s.out[0], Output::Fenced { lost: 1, .. }));
+    assert_matches!(s.out[0], Output::Fenced { lost: 1, .. });
     assert!(s.out.iter().any(|o| matches!(o, Output::Tell(ToNode::Hello { session: None, nonce, .. }) if *nonce != 7)));
     assert_eq!(s.outcomes(), [(command, Err(Errno::EIO))]);
     s.welcome(2);
@@ -428,7 +429,7 @@ fn groups_are_looked_up_when_the_answer_depends_on_them() {
     let call = s.unlink();
     s.out.clear();
     s.says(ToMount::Replies(vec![(1, Reply::NeedGroups)]));
-    assert!(matches!(s.out[..], [Output::Groups { call: asked }] if asked == call));
+    assert_matches!(s.out[..], [Output::Groups { call: asked }] if asked == call);
     s.out.clear();
     s.give(Input::Groups { call, groups: Some(vec![4]) });
     let told = s.told();
@@ -451,7 +452,7 @@ fn a_mount_without_a_node_waits_and_then_asks() {
     s.welcome(3);
     assert!(s.mount.is_ready());
     let told = s.told();
-    assert!(matches!(told[0], ToNode::Hello { session: None, nonce: 7, .. }));
+    assert_matches!(told[0], ToNode::Hello { session: None, nonce: 7, .. });
     assert!(told.iter().any(|m| *m
         == ToNode::Ask { id: 1, cred: Cred { uid: 1, gid: 1, groups: None }, query: open.clone().into(), keep: true }));
     assert!(told.iter().any(|m| matches!(m, ToNode::Commands(c) if c[0].number == 1 && c[0].session == SessionId(3))));

@@ -222,6 +222,7 @@ fn rank(id: SliceId, node: NodeId) -> (u64, u64) {
 mod tests {
     use super::*;
     use crate::types::{Ino, MemberChange, Services, SessionId};
+    use std::assert_matches;
 
     #[test]
     fn the_receiver_comes_first_then_those_with_high_scores() {
@@ -320,7 +321,7 @@ mod tests {
             assert_eq!(takers(&on(&[4], None), &BTreeMap::new()), [NodeId(4)]);
             assert_eq!(takers(&on(&[1, 2], None), &BTreeMap::new()).len(), 1, "the rule is met");
             let elsewhere = takers(&on(&[4], None), &full);
-            assert!(matches!(elsewhere[..], [NodeId(3 | 5)]), "{elsewhere:?}");
+            assert_matches!(elsewhere[..], [NodeId(3 | 5)]);
         }
     }
 
@@ -377,7 +378,7 @@ mod tests {
         let (away, _) = five().after(&MemberChange::Away(NodeId(3))).unwrap();
         for number in 0..100 {
             let taker = takers(&away, number, &kept_by([1, 2, 3]));
-            assert!(matches!(taker[..], [NodeId(4 | 5)]), "{taker:?}");
+            assert_matches!(taker[..], [NodeId(4 | 5)]);
             let with_it = kept_by([1, 2, 3, taker[0].0]);
             assert_eq!((missing(&away, &with_it), spare_replica(&away, slice(number), &with_it, None)), (0, None));
             let (back, _) = away.after(&MemberChange::Back(NodeId(3))).unwrap();
@@ -396,7 +397,7 @@ mod tests {
         };
         for number in 0..100 {
             let taker = takers(&computes, number, &kept_by([1, 2, 3]));
-            assert!(matches!(taker[..], [NodeId(4 | 5)]), "{taker:?}");
+            assert_matches!(taker[..], [NodeId(4 | 5)]);
         }
         assert_eq!(spare(&computes, &kept_by([1, 2, 3])), None, "it is still needed");
         assert_eq!(spare(&computes, &kept_by([1, 2, 3, 4])), Some(3), "whatever a rule says");

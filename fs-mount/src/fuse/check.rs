@@ -78,6 +78,7 @@ fn is_empty(path: &Path) -> Result<bool, MountError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_user_namespace_is_known_by_its_map() {
@@ -93,12 +94,12 @@ mod tests {
         let options = MountOptions::default();
         let file = dir.path().join("file");
         std::fs::write(&file, "x").unwrap();
-        assert!(matches!(mountpoint(&dir.path().join("none"), &options), Err(MountError::Missing(_))));
-        assert!(matches!(mountpoint(&file, &options), Err(MountError::NotADirectory(_))));
-        assert!(matches!(mountpoint(&file.join("below"), &options), Err(MountError::NotADirectory(_))));
-        assert!(matches!(mountpoint(dir.path(), &options), Err(MountError::NotEmpty(_))));
+        assert_matches!(mountpoint(&dir.path().join("none"), &options), Err(MountError::Missing(_)));
+        assert_matches!(mountpoint(&file, &options), Err(MountError::NotADirectory(_)));
+        assert_matches!(mountpoint(&file.join("below"), &options), Err(MountError::NotADirectory(_)));
+        assert_matches!(mountpoint(dir.path(), &options), Err(MountError::NotEmpty(_)));
         assert!(mountpoint(dir.path(), &MountOptions { nonempty: true, ..options.clone() }).is_ok());
-        assert!(matches!(mountpoint(Path::new("/proc"), &options), Err(MountError::AlreadyMounted { .. })));
-        assert!(matches!(unreachable_path(dir.path(), Errno::NOTCONN.into()), MountError::Stale(_)));
+        assert_matches!(mountpoint(Path::new("/proc"), &options), Err(MountError::AlreadyMounted { .. }));
+        assert_matches!(unreachable_path(dir.path(), Errno::NOTCONN.into()), MountError::Stale(_));
     }
 }

@@ -75,13 +75,14 @@ fn next_part(parts: &Receiver<Result<Part, String>>, room: &Room) -> Result<Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_node_that_ends_does_not_wait_for_the_rest_of_a_snapshot() {
         let ((_giver, parts), room) = (std::sync::mpsc::channel(), Room::new(".".into()));
         std::thread::scope(|scope| {
             scope.spawn(|| room.node_ends());
-            assert!(matches!(next_part(&parts, &room), Err(NotTaken::Ending)));
+            assert_matches!(next_part(&parts, &room), Err(NotTaken::Ending));
         });
     }
 }

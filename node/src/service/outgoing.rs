@@ -154,6 +154,7 @@ mod tests {
     use baton_core::session::Reply;
     use baton_core::types::{Cookie, Ino, Kind, Name};
     use baton_proto::v1::to_node::{Hello, Is};
+    use std::assert_matches;
     use tokio_stream::StreamExt;
 
     fn answer() -> ToMount {
@@ -208,10 +209,10 @@ mod tests {
         let mut waits = Box::pin(hears.wait_for_room());
         let ready = std::future::poll_fn(|context| Poll::Ready(waits.as_mut().poll(context).is_ready()));
         assert!(!ready.await, "{told} answers wait, and it is heard");
-        assert!(matches!(sent.next().await, Some(Ok(_))));
+        assert_matches!(sent.next().await, Some(Ok(_)));
         assert!(waits.await, "it has read");
         for _ in 1..told {
-            assert!(matches!(sent.next().await, Some(Ok(_))), "nothing of it is lost");
+            assert_matches!(sent.next().await, Some(Ok(_)), "nothing of it is lost");
         }
         outgoing.unread.bytes.fetch_add(UNREAD_MAX, Ordering::Relaxed);
         outgoing.tell(answer());

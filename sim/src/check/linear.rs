@@ -199,6 +199,7 @@ fn hash_of(state: &impl Hash) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     /// A register: `Ok` is a write, `Err` is a read that saw the value.
     struct Register;
@@ -238,13 +239,13 @@ mod tests {
     #[test]
     fn a_read_after_a_write_must_see_it() {
         let calls = [call(0, 10, Ok(1)), call(11, 12, Err(0))];
-        assert!(matches!(search(&Register, &calls), Found::None { placed: 1, .. }));
+        assert_matches!(search(&Register, &calls), Found::None { placed: 1, .. });
     }
 
     #[test]
     fn a_later_read_never_sees_an_older_value() {
         let calls = [call(0, 100, Ok(1)), call(1, 2, Err(1)), call(3, 4, Err(0))];
-        assert!(matches!(search(&Register, &calls), Found::None { .. }));
+        assert_matches!(search(&Register, &calls), Found::None { .. });
     }
 
     #[test]
@@ -256,7 +257,7 @@ mod tests {
         }
         assert_eq!(search(&Register, &calls), Found::Order);
         calls[0].what = Err(9);
-        assert!(matches!(search(&Register, &calls), Found::None { placed: 8_002, .. }));
+        assert_matches!(search(&Register, &calls), Found::None { placed: 8_002, .. });
     }
 
     #[test]

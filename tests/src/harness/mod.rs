@@ -156,5 +156,7 @@ fn under_test() -> PathBuf {
 pub(crate) fn beside_the_test(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a test knows where it is");
     let program = test.ancestors().skip(1).map(|folder| folder.join(name)).find(|program| program.is_file());
-    program.unwrap_or_else(|| panic!("no folder above {} has {name}: build it with cargo build -p baton-tests --bins", test.display()))
+    program.unwrap_or_else(|| {
+        panic!("no folder above {} has {name}: build it with cargo build -p baton-tests --bins", test.display())
+    })
 }

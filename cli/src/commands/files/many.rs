@@ -92,6 +92,7 @@ fn on_threads<T: Send>(
 mod tests {
     use super::*;
     use baton_core::types::Errno;
+    use std::assert_matches;
     use std::sync::atomic::{AtomicU32, Ordering};
 
     fn refused(errno: Errno) -> Failure {
@@ -115,7 +116,7 @@ mod tests {
             },
             AtomicU32::new(0),
         );
-        assert!(matches!(all(find, work, |_| _ = told.fetch_add(1, Ordering::SeqCst)), Err(Failure::Told(1))));
+        assert_matches!(all(find, work, |_| _ = told.fetch_add(1, Ordering::SeqCst)), Err(Failure::Told(1)));
         assert_eq!(told.into_inner(), 1);
         assert_eq!(done.swap(0, Ordering::SeqCst), 199);
         let find = |give: Give<'_, Option<Errno>>| {
@@ -123,7 +124,7 @@ mod tests {
             (0..1000).for_each(|_| give(None));
             Ok(())
         };
-        assert!(matches!(on_threads(1, find, work, Failure::tell), Err(Failure::Tree { .. })));
+        assert_matches!(on_threads(1, find, work, Failure::tell), Err(Failure::Tree { .. }));
         assert_eq!(done.into_inner(), 0);
     }
 }

@@ -65,6 +65,7 @@ mod tests {
     };
     use crate::meta::testing::{SET_NOTHING, World, create, fails, name, user};
     use bytes::Bytes;
+    use std::assert_matches;
 
     fn lock(ino: Ino, owner: u64, ticket: Option<u64>) -> Lock {
         Lock { ino, owner, kind: LockKind::Process, pid: 7, start: 0, end: u64::MAX, exclusive: true, ticket }
@@ -233,6 +234,6 @@ mod tests {
         world.as_session(1, lock(ino, 1, None)).unwrap();
         world.store.0.insert(Key::LocksBroken(SessionId(1), ino), Value::LocksBroken);
         let found = crate::meta::check::check(&world.store).unwrap().problems;
-        assert!(matches!(found[..], [crate::meta::check::Problem::LockUse { .. }]), "{found:?}");
+        assert_matches!(found[..], [crate::meta::check::Problem::LockUse { .. }]);
     }
 }

@@ -58,6 +58,7 @@ mod tests {
     use crate::meta::ops::{ReadLayout, SetAttr};
     use crate::meta::testing::{SET_NOTHING, World, fails, slice, user};
     use crate::meta::{Key, PieceSource, Stop};
+    use std::assert_matches;
 
     fn digest_of(bytes: &[u8]) -> u64 {
         Algorithm::SipHash.digest([&bytes.to_vec().into()])
@@ -136,6 +137,6 @@ mod tests {
         world.write(ino, 0, &[3; 5000]);
         let gone = world.store.get(&Key::Slice(slice(1, 1).id)).unwrap();
         assert_eq!(gone, None);
-        assert!(matches!(world.run(&Cred::ROOT, merge(Ino(99), 0, 2, &[1; 5])), Err(Stop::Errno(_))));
+        assert_matches!(world.run(&Cred::ROOT, merge(Ino(99), 0, 2, &[1; 5])), Err(Stop::Errno(_)));
     }
 }

@@ -166,6 +166,7 @@ mod tests {
     use crate::session::Reply;
     use crate::types::XattrName;
     use proptest::prelude::*;
+    use std::assert_matches;
 
     const FILE: Ino = Ino(2);
     const NOW: Stamp = Stamp { secs: 2_000_000_000, nanos: 0 };
@@ -482,7 +483,7 @@ mod tests {
     #[test]
     fn the_mount_grants_and_refuses_locks_but_queues_none() {
         let mut records = locked();
-        assert!(matches!(decide(&mut records, lock(2, None)), Some(Answer::LockedBy(Some(_)))));
+        assert_matches!(decide(&mut records, lock(2, None)), Some(Answer::LockedBy(Some(_))));
         assert_eq!(decide(&mut records, lock(2, Some(7))), None);
         assert_eq!(decide(&mut records, UNLOCK), Some(Answer::Done));
         assert_eq!(decide(&mut records, lock(2, Some(7))), Some(Answer::Done));
@@ -495,7 +496,7 @@ mod tests {
         let get = GetLock { ino: FILE, by, start: 0, end: 9, exclusive: Some(true) }.into();
         assert_eq!(holder.known_lock(&get), Some(Reply::Done(Answer::LockedBy(None))));
         decide(&mut holder.records, Lock { kind: LockKind::Process, ..lock(1, None) }).unwrap();
-        assert!(matches!(holder.known_lock(&get), Some(Reply::Done(Answer::LockedBy(Some(_))))));
+        assert_matches!(holder.known_lock(&get), Some(Reply::Done(Answer::LockedBy(Some(_)))));
         holder.records.forget_locks(FILE);
         assert_eq!(holder.known_lock(&get), None);
     }

@@ -101,6 +101,7 @@ impl Questions {
 mod tests {
     use super::*;
     use crate::meta::ops::GetStatFs;
+    use std::assert_matches;
 
     #[test]
     fn a_question_is_sent_again_only_if_it_was_passed_over_or_the_answers_have_stopped() {
@@ -111,10 +112,10 @@ mod tests {
         questions.answered(1, RESEND_US - 1);
         assert_eq!(questions.late_again(RESEND_US), []);
         questions.answered(3, RESEND_US);
-        assert!(matches!(questions.late_again(RESEND_US)[..], [ToNode::Ask { id: 2, .. }]));
-        assert!(matches!(
+        assert_matches!(questions.late_again(RESEND_US)[..], [ToNode::Ask { id: 2, .. }]);
+        assert_matches!(
             questions.late_again(2 * RESEND_US)[..],
             [ToNode::Ask { id: 4, .. }, ToNode::Ask { id: 5, .. }]
-        ));
+        );
     }
 }

@@ -8,6 +8,7 @@ use crate::meta::ops::{
 use crate::meta::testing::World;
 use crate::meta::{Entry, Inode, Key, Terms, Value};
 use crate::types::{Cookie, Object};
+use std::assert_matches;
 
 pub(super) const DIR: Ino = Ino(100);
 pub(super) const FILE: Ino = Ino(101);
@@ -164,12 +165,12 @@ fn a_write_goes_to_the_log_after_a_slow_request_has_brought_nothing() {
     s.call(write.clone());
     s.call(write);
     s.says(ToMount::Replies(vec![(3, Reply::Failed(Errno::EIO))]));
-    assert!(matches!(Vec::from_iter(s.mount.session.commands().ops())[..], [Op::Delegate(_)]));
+    assert_matches!(Vec::from_iter(s.mount.session.commands().ops())[..], [Op::Delegate(_)]);
     s.wait(1_100_000);
     let records = postcard::to_vec(&Vec::<(Key, Option<Value>)>::new()).unwrap().into();
     s.says(ToMount::Replies(vec![(4, Reply::Done(Answer::Records { answer: Box::new(Answer::Done), records }))]));
     let ops = Vec::from_iter(s.mount.session.commands().ops());
-    assert!(matches!(ops[..], [Op::Write(_)]), "{ops:?}");
+    assert_matches!(ops[..], [Op::Write(_)]);
 }
 
 #[test]
@@ -358,7 +359,7 @@ fn a_change_goes_on_as_soon_as_the_kernel_has_to_forget_a_name_in_its_directory(
     let mkdir = s.call(Call::Do(Mkdir { dir: DIR, name: Name::first(), mode: 0o755 }.into()));
     assert_eq!(s.outcomes(), []);
     s.says(ToMount::Kept { id, objects: vec![Object::Whole(DIR)] });
-    assert!(matches!(s.outcomes()[..], [(call, Ok(_))] if call == mkdir));
+    assert_matches!(s.outcomes()[..], [(call, Ok(_))] if call == mkdir);
 }
 
 #[test]
@@ -443,7 +444,7 @@ fn an_orphan_is_opened_again_only_while_its_user_has_it_open() {
         }
         s.out.clear();
         s.says(ToMount::Answer { id, reply: Reply::Failed(Errno::ESTALE), facts: Vec::new() });
-        assert!(matches!(&s.outcomes()[..], [(ended, outcome)] if *ended == call && outcome.is_ok() == succeeds));
+        assert_matches!(&s.outcomes()[..], [(ended, outcome)] if *ended == call && outcome.is_ok() == succeeds);
     }
 }
 

@@ -4,6 +4,7 @@ use super::*;
 use crate::limits::FILE_SIZE_MAX;
 use crate::meta::locks::{FileLock, InTheWay, LockOwner};
 use crate::meta::ops::{ForgetBroken, Link};
+use std::assert_matches;
 
 impl Script {
     fn open(&mut self) -> Handle {
@@ -80,7 +81,7 @@ fn a_lock_that_came_after_another_thread_closed_the_file_ends_with_the_next_clos
     s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Done), facts: Vec::new() });
     assert_eq!(s.outcomes(), [(waits, Ok(Done::Nothing))]);
     s.call(closes(1));
-    assert!(matches!(s.commands()[..], [Op::Unlock(_)]));
+    assert_matches!(s.commands()[..], [Op::Unlock(_)]);
 }
 
 /// The call that the kernel's FLUSH becomes when a process closes the file.
@@ -162,10 +163,10 @@ fn the_next_open_file_does_not_inherit_the_ranges_of_a_closed_one() {
     let (old, new) = (s.open(), s.open());
     s.lock(LockKind::OpenFile, 10, old);
     s.call(lock_of(LockKind::OpenFile, 10, new));
-    assert!(matches!(s.commands()[..], [Op::Unlock(_), Op::Lock(_)]));
+    assert_matches!(s.commands()[..], [Op::Unlock(_), Op::Lock(_)]);
     (2..=3).for_each(|number| s.done(number));
     s.call(lock_of(LockKind::OpenFile, 10, new));
-    assert!(matches!(s.commands()[..], [Op::Lock(_)]), "a further range of the same file");
+    assert_matches!(s.commands()[..], [Op::Lock(_)], "a further range of the same file");
     s.call(Call::Release(old));
     assert_eq!(s.given_back(), []);
     s.call(Call::Release(new));
@@ -199,7 +200,7 @@ fn a_lock_that_is_free_and_was_given_to_nobody_is_asked_for_again() {
     let asked = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
     let id = s.told().into_iter().find_map(asked).expect("it asks by itself");
     s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Queued), facts: Vec::new() });
-    assert!(matches!(&s.commands()[..], [Op::Lock(lock)] if lock.ticket == Some(call.0)));
+    assert_matches!(&s.commands()[..], [Op::Lock(lock)] if lock.ticket == Some(call.0));
     s.done(2);
     assert_eq!(s.outcomes(), [(call, Ok(Done::Nothing))]);
 }
@@ -266,7 +267,7 @@ fn after_a_break_of_its_locks_a_program_writes_nothing_until_it_closes_the_file(
     s.done(1);
     s.out.clear();
     s.says(ToMount::LocksBroken { ino: Ino(5) });
-    assert!(matches!(s.out[..], [Output::LocksBroken { ino: Ino(5) }]), "{:?}", s.out);
+    assert_matches!(s.out[..], [Output::LocksBroken { ino: Ino(5) }]);
     s.out.clear();
     s.says(ToMount::LocksBroken { ino: Ino(5) });
     assert!(s.out.is_empty(), "once is enough: {:?}", s.out);
@@ -274,10 +275,10 @@ fn after_a_break_of_its_locks_a_program_writes_nothing_until_it_closes_the_file(
     assert_eq!(s.outcomes(), refused.map(|call| (call, Err(Errno::EIO))));
     s.call(Call::Release(handle));
     // The state is told only after every command that may have relied on the lock.
-    assert!(matches!(s.commands()[..], [Op::Unlock(_), Op::ForgetBroken(ForgetBroken { ino: Ino(5) })]));
+    assert_matches!(s.commands()[..], [Op::Unlock(_), Op::ForgetBroken(ForgetBroken { ino: Ino(5) })]);
     s.open();
     s.call(write(9));
-    assert!(matches!(s.commands()[..], [Op::Write(_)]), "it is a file like any other again");
+    assert_matches!(s.commands()[..], [Op::Write(_)], "it is a file like any other again");
 }
 
 #[test]
@@ -305,7 +306,7 @@ fn a_mapped_page_that_is_refused_for_a_lost_lock_counts_as_lost() {
 fn a_mount_that_has_closed_the_file_answers_a_break_of_locks_at_once() {
     let mut s = Script::connected();
     s.says(ToMount::LocksBroken { ino: Ino(5) });
-    assert!(matches!(s.commands()[..], [Op::ForgetBroken(_)]));
+    assert_matches!(s.commands()[..], [Op::ForgetBroken(_)]);
 }
 
 #[test]
@@ -318,13 +319,13 @@ fn waiting_beside_broken_locks_ends() {
     s.out.clear();
     s.says(ToMount::LocksBroken { ino: Ino(5) });
     // Only the state knows whether the place in the queue is broken too.
-    assert!(matches!(s.commands()[..], [Op::CancelLock(_)]));
+    assert_matches!(s.commands()[..], [Op::CancelLock(_)]);
     s.out.clear();
     s.says(ToMount::Replies(vec![(3, Reply::Failed(Errno::EIO))]));
     assert_eq!(s.outcomes(), [(waits, Err(Errno::EIO))]);
     // The second call was on its way, and was queued before the break.
     s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::Queued))]));
-    assert!(matches!(s.commands()[..], [Op::CancelLock(_)]));
+    assert_matches!(s.commands()[..], [Op::CancelLock(_)]);
     s.out.clear();
     // The news was old: the lock was given out after the break, and is the program's.
     s.says(ToMount::Replies(vec![(4, Reply::Done(Answer::Done))]));
@@ -341,13 +342,13 @@ fn the_state_is_told_that_nobody_has_the_file_open_after_the_last_call_that_wait
     s.says(ToMount::LocksBroken { ino: Ino(5) });
     assert!(s.commands().is_empty(), "{:?}", s.commands());
     s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
-    assert!(matches!(s.commands()[..], [Op::CancelLock(_)]), "{:?}", s.commands());
+    assert_matches!(s.commands()[..], [Op::CancelLock(_)]);
     s.out.clear();
     s.says(ToMount::Replies(vec![(2, Reply::Failed(Errno::EIO))]));
     let out = s.out.clone();
     assert_eq!(s.outcomes(), [(waits, Err(Errno::EIO))]);
     s.out = out;
-    assert!(matches!(s.commands()[..], [Op::ForgetBroken(_)]));
+    assert_matches!(s.commands()[..], [Op::ForgetBroken(_)]);
 }
 
 #[test]
@@ -425,7 +426,7 @@ fn a_lock_that_timed_out_after_another_thread_closed_the_file_ends_with_the_next
     s.wait(3_100_000);
     s.out.clear();
     s.call(closes(1));
-    assert!(matches!(s.commands()[..], [Op::Unlock(_)]));
+    assert_matches!(s.commands()[..], [Op::Unlock(_)]);
 }
 
 impl Script {
@@ -447,7 +448,7 @@ fn a_release_that_timed_out_is_sent_all_the_same() {
     s.wait(3_100_000);
     assert!(s.outcomes().contains(&(release, Err(Errno::ETIMEDOUT))));
     s.done(2);
-    assert!(matches!(s.commands()[..], [Op::Unlock(_)]));
+    assert_matches!(s.commands()[..], [Op::Unlock(_)]);
 }
 
 #[test]
@@ -456,7 +457,7 @@ fn an_unsent_release_stays_ahead_of_the_next_lock_in_a_new_session() {
     s.gone(1);
     s.call(lock_of(LockKind::Process, 1, Handle(0)));
     s.welcome(2);
-    assert!(matches!(s.commands()[..], [Op::Unlock(_), Op::Lock(_)]));
+    assert_matches!(s.commands()[..], [Op::Unlock(_), Op::Lock(_)]);
 }
 
 /// In a new session, the cancellation would find no request. That means "granted" in the session of the request.
@@ -482,5 +483,5 @@ fn a_lock_that_timed_out_is_released_even_if_a_later_one_was_refused() {
     s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::LockedBy(None)))]));
     s.out.clear();
     s.call(closes(1));
-    assert!(matches!(s.commands()[..], [Op::Unlock(_)]));
+    assert_matches!(s.commands()[..], [Op::Unlock(_)]);
 }

@@ -7,6 +7,7 @@ use crate::meta::ops::SetAttr;
 use crate::meta::testing::SET_NOTHING;
 use crate::meta::{Key, Value};
 use crate::types::Object;
+use std::assert_matches;
 
 const LASTS: u64 = 2_000_000;
 
@@ -75,7 +76,7 @@ fn after_it_gave_up_a_soft_mount_waits_for_nothing_until_it_is_answered() {
     let asked = s.asked();
     assert_eq!(asked.len(), 1);
     s.answers(asked[0]);
-    assert!(matches!(s.outcomes()[..], [(answered, Ok(_))] if answered == call));
+    assert_matches!(s.outcomes()[..], [(answered, Ok(_))] if answered == call);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::*;
 use crate::meta::ops::{Lookup, LookupName, ReadDir};
 use crate::meta::testing::{World, name, slice};
 use crate::types::{Cookie, Object};
+use std::assert_matches;
 
 const MIB: u32 = 1 << 20;
 const PHOTO: u32 = 90_000;
@@ -128,7 +129,7 @@ impl Reader {
         for message in self.script.told() {
             let ToNode::Ask { id, query, keep, .. } = message else { continue };
             let (reply, facts) = answer_from(&self.world.store, &query, keep);
-            assert!(matches!(reply, Reply::Done(_)), "{query:?} gets {reply:?}");
+            assert_matches!(reply, Reply::Done(_), "{query:?} gets {reply:?}");
             self.asked.extend(query.subject().filter(|_| matches!(query, Query::ReadLayout(_))));
             if self.answer_us > 0 {
                 self.script.now += self.answer_us;

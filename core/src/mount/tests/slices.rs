@@ -1,6 +1,7 @@
 //! Slices that cannot be read or stored at the first attempt.
 
 use super::*;
+use std::assert_matches;
 
 fn layout(slice: u64) -> Reply {
     let id = SliceId { session: SessionId(1), number: slice };
@@ -73,7 +74,7 @@ fn a_read_whose_slice_was_replaced_starts_again() {
     s.out.clear();
     s.give(Input::Got { call, outcome: Err(SliceFault::Missing) });
     let query = Query::ReadLayout(ReadLayout { ino: Ino(5), offset: 0, len: 3 });
-    assert!(matches!(&s.told()[..], [ToNode::Ask { id: 2, query: asked, .. }] if *asked == query));
+    assert_matches!(&s.told()[..], [ToNode::Ask { id: 2, query: asked, .. }] if *asked == query);
     s.says(ToMount::Answer { id: 2, reply: layout(2), facts: Vec::new() });
     s.out.clear();
     s.give(Input::Got { call, outcome: Ok(vec![Bytes::from_static(b"abc")]) });
@@ -100,7 +101,7 @@ fn a_slice_that_nobody_took_is_tried_again_and_then_written() {
     let data = Bytes::from(vec![1; 100_000]);
     let call = s.call(Call::Write { ino: Ino(5), at: WriteAt::End, data, kill_suid: false, mapped: false });
     let id = SliceId { session: SessionId(1), number: 1 };
-    assert!(matches!(s.out[..], [Output::Put { id: put, .. }] if put == id));
+    assert_matches!(s.out[..], [Output::Put { id: put, .. }] if put == id);
     s.give(Input::Put { call, id, outcome: Err(SliceFault::Unreachable) });
     s.out.clear();
     s.wait(250_000);

@@ -182,6 +182,7 @@ impl Storage for Log {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn entry(index: u64, term: u64) -> Entry {
         Entry { index, term, data: vec![0u8; 10].into(), ..Entry::default() }
@@ -205,7 +206,7 @@ mod tests {
         assert_eq!(log.compact(2), None);
         log.drop_compacted(u64::MAX, usize::MAX);
         assert_eq!(log.term(3).unwrap(), 1);
-        assert!(matches!(log.term(2), Err(raft::Error::Store(StorageError::Compacted))));
+        assert_matches!(log.term(2), Err(raft::Error::Store(StorageError::Compacted)));
         assert!(log.entries(3, 5, None, GetEntriesContext::empty(false)).is_err());
         assert_eq!(log.entries(4, 6, None, GetEntriesContext::empty(false)).unwrap().len(), 2);
     }

@@ -5,6 +5,7 @@ use crate::meta::locks::{FileLock, LockKind};
 use crate::meta::ops::{BreakLocks, ForgetBroken, Lock, SetAttr, Unlock};
 use crate::meta::testing::SET_NOTHING;
 use crate::types::Errno;
+use std::assert_matches;
 
 const A: Conn = Conn(31);
 const ORDER: BreakLocks = BreakLocks { ino: Ino::ROOT, session: None, request: 77 };
@@ -94,7 +95,7 @@ fn only_the_leader_breaks_locks_and_no_mount_does() {
     cluster.pass(500_000);
     assert_eq!(cluster.broke(), Vec::<Vec<FileLock>>::new());
     let chmod = SetAttr { mode: Some(0o700), ..SET_NOTHING };
-    assert!(matches!(cluster.reply_to(leader, session, 3, chmod.into()), Reply::Done(_)));
+    assert_matches!(cluster.reply_to(leader, session, 3, chmod.into()), Reply::Done(_));
 }
 
 #[test]
@@ -110,5 +111,5 @@ fn a_mount_at_a_follower_hears_of_its_lock_before_the_next_heartbeat() {
     assert_eq!(queued, Reply::Done(Answer::Queued));
     cluster.mounts.clear();
     cluster.says_at(leader, B, command(Unlock { ino, owner, kind, start, end }.into(), 2));
-    assert!(matches!(cluster.told(A)[..], [ToMount::LockCame { .. }]));
+    assert_matches!(cluster.told(A)[..], [ToMount::LockCame { .. }]);
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::meta::Key;
+use std::assert_matches;
 
 #[test]
 fn a_leader_whose_disk_lags_goes_on_with_the_others_disks() {
@@ -173,10 +174,10 @@ fn growth_is_refused_when_no_majority_has_room() {
     assert_eq!(answers(&mut cluster, reserve(1 << 39)), Reply::Failed(Errno::EISDIR));
     assert_eq!(answers(&mut cluster, reserve(1 << 41)), Reply::Failed(Errno::ENOSPC), "more than all disks");
     room(&mut cluster, follower, 1 << 20);
-    assert!(matches!(answers(&mut cluster, mkdir("a")), Reply::Done(_)), "two have room");
+    assert_matches!(answers(&mut cluster, mkdir("a")), Reply::Done(_), "two have room");
     cluster.cut.insert(third);
     cluster.pass(1_500_000);
-    assert!(matches!(answers(&mut cluster, mkdir("a2")), Reply::Done(_)), "a node is silent for a moment");
+    assert_matches!(answers(&mut cluster, mkdir("a2")), Reply::Done(_), "a node is silent for a moment");
     for _ in 0..5 {
         room(&mut cluster, leader, 1 << 39);
         cluster.mount_says(leader, ToNode::Alive);
@@ -191,11 +192,11 @@ fn growth_is_refused_when_no_majority_has_room() {
     assert_eq!(answers(&mut cluster, stored_on(vec![leader, third])), got_so_far, "the third is back");
     cluster.cut.clear();
     cluster.pass(1_500_000);
-    assert!(matches!(answers(&mut cluster, mkdir("b")), Reply::Done(_)));
+    assert_matches!(answers(&mut cluster, mkdir("b")), Reply::Done(_));
     room(&mut cluster, third, 1 << 20);
     assert_eq!(answers(&mut cluster, mkdir("c")), Reply::Failed(Errno::ENOSPC));
     let rmdir = Op::Rmdir(crate::meta::ops::Rmdir { dir: Ino::ROOT, name: Name::new(b"a").unwrap() });
-    assert!(matches!(answers(&mut cluster, rmdir), Reply::Done(_)), "a command that frees room is accepted");
+    assert_matches!(answers(&mut cluster, rmdir), Reply::Done(_), "a command that frees room is accepted");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Snapshots of the state after one entry.
 
 use super::*;
+use std::assert_matches;
 
 /// Returns everything in a snapshot.
 fn whole(frozen: &Frozen) -> Vec<(Key, Value)> {
@@ -49,7 +50,7 @@ fn all_nodes_have_the_same_snapshot_after_an_entry() {
     let (_, _, now) = cluster.frozen.pop().unwrap();
     assert_eq!(entries(&whole(&now.unwrap())), 9);
     cluster.freeze(leader, 8, Some(at));
-    assert!(matches!(cluster.frozen.pop(), Some((_, 8, None))), "it was passed");
+    assert_matches!(cluster.frozen.pop(), Some((_, 8, None)), "it was passed");
 }
 
 #[test]

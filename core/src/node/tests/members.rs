@@ -4,6 +4,7 @@ use super::*;
 use crate::meta::ops::{Create, SliceRef, Write, WriteAt, WriteData};
 use crate::protocol::{NAMES_SERVICES, Speaks};
 use crate::types::{MemberChange, Services};
+use std::assert_matches;
 
 impl Cluster {
     pub(super) fn orders(&mut self, change: MemberChange) -> Result<NodeId, NoChange> {
@@ -114,7 +115,7 @@ impl Cluster {
         let name = Name::new(format!("d{number}").as_bytes()).unwrap();
         for (id, peer) in self.peers.iter().filter(|(id, _)| members.nodes.contains_key(id) && !self.cut.contains(id)) {
             let found = peer.machine.reader().with_state(|state| state.get(&Key::Entry(Ino::ROOT, name.clone())));
-            assert!(matches!(found, Ok(Some(_))), "node {id} does not have it");
+            assert_matches!(found, Ok(Some(_)), "node {id} does not have it");
             assert_eq!(*peer.machine.here.consensus.members(), members, "node {id} has another list");
             let raft = peer.machine.here.consensus.progress().conf().to_conf_state();
             let sorted = |mut numbers: Vec<u64>| {
@@ -363,7 +364,7 @@ fn a_surplus_replica_is_removed_when_all_nodes_have_theirs() {
         cluster.pass(2_000_000);
         assert_eq!(cluster.kept_by(id).len(), 3);
     }
-    assert!(matches!(cluster.spare[..], [(by, spare)] if spare == id && !cluster.kept_by(id).contains(&by)));
+    assert_matches!(cluster.spare[..], [(by, spare)] if spare == id && !cluster.kept_by(id).contains(&by));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::*;
 use crate::protocol::{decode_batch, newest_of};
 use crate::types::MemberChange;
 use raft::Storage;
+use std::assert_matches;
 
 /// A build that speaks one version more than the first one.
 const SECOND_BUILD: Speaks = Speaks { oldest: 10, newest: 11 };
@@ -237,7 +238,7 @@ fn a_state_of_a_later_version_is_refused_though_the_log_says_nothing_of_it() {
     // If a state has no version, its cluster is from an older build.
     peer.disk.write().unwrap().0.remove(&Key::Version);
     let refused = NodeMachine::new(config(FIRST_BUILD), recovered(), at(cluster.now)).map(|_| ());
-    assert!(matches!(refused, Err(Unfit::Unspoken(Unspoken { found: 9, .. }))), "{refused:?}");
+    assert_matches!(refused, Err(Unfit::Unspoken(Unspoken { found: 9, .. })));
 }
 
 /// The node went back to the old build at the moment when the version was raised, and has not heard of that.

@@ -4,6 +4,7 @@ use super::members::MEMBERS;
 use super::text::SUM;
 use super::*;
 use baton_proto::SPEAKS;
+use std::assert_matches;
 
 const NODE: NodeId = NodeId(2);
 
@@ -34,7 +35,7 @@ fn a_new_folder_is_made_and_keeps_its_identity() {
     let mut folder = DataFolder::open(&path, NODE).unwrap();
     assert_eq!((folder.node(), folder.cluster()), (NODE, Some(ClusterId(u64::MAX))));
     folder.set_cluster(ClusterId(u64::MAX)).unwrap();
-    assert!(matches!(folder.set_cluster(ClusterId(1)), Err(FolderError::AnotherCluster { .. })));
+    assert_matches!(folder.set_cluster(ClusterId(1)), Err(FolderError::AnotherCluster { .. }));
 }
 
 #[test]
@@ -57,14 +58,14 @@ fn the_list_of_nodes_comes_back() {
         assert!(is_sum_lost || read.is_err_and(|error| error.is_damage()), "a bit of byte {at}");
     }
     fs::write(dir.path().join(MEMBERS), "next = x").unwrap();
-    assert!(matches!(folder.members(), Err(FolderError::Damaged { .. })));
+    assert_matches!(folder.members(), Err(FolderError::Damaged { .. }));
 }
 
 #[test]
 fn one_daemon_at_a_time() {
     let dir = tempfile::tempdir().unwrap();
     let folder = DataFolder::open(dir.path(), NODE).unwrap();
-    assert!(matches!(error(dir.path()), FolderError::Locked { .. }));
+    assert_matches!(error(dir.path()), FolderError::Locked { .. });
     drop(folder);
     DataFolder::open(dir.path(), NODE).unwrap();
 }
@@ -73,7 +74,7 @@ fn one_daemon_at_a_time() {
 fn another_nodes_folder_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     drop(DataFolder::open(dir.path(), NodeId(7)).unwrap());
-    assert!(matches!(error(dir.path()), FolderError::AnotherNode { found: NodeId(7), .. }));
+    assert_matches!(error(dir.path()), FolderError::AnotherNode { found: NodeId(7), .. });
     assert!(error(dir.path()).to_string().contains("belongs to node 7"));
 }
 
@@ -91,8 +92,8 @@ fn a_copied_folder_is_refused_until_somebody_says_that_it_was_moved() {
     while made(&tempfile::tempfile_in(dir.path()).unwrap()) == made(&folder.lock) {}
     drop(folder);
     copy_all(&original, &copy);
-    assert!(matches!(error(&copy), FolderError::Copied { node: NODE, .. }));
-    assert!(matches!(error(&copy), FolderError::Copied { .. }), "also when it is tried again");
+    assert_matches!(error(&copy), FolderError::Copied { node: NODE, .. });
+    assert_matches!(error(&copy), FolderError::Copied { .. }, "also when it is tried again");
     let renamed = dir.path().join("renamed");
     fs::rename(&original, &renamed).unwrap();
     assert!(DataFolder::open(&renamed, NODE).unwrap().is_member(), "it is the same folder");
@@ -110,18 +111,18 @@ fn a_folder_is_claimed_before_the_node_has_a_number() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("new");
     let claimed = ClaimedFolder::claim(&path).unwrap();
-    assert!(matches!(error(&path), FolderError::Locked { .. }));
+    assert_matches!(error(&path), FolderError::Locked { .. });
     drop(claimed);
     // A node is killed after its first write.
     drop(ClaimedFolder::claim(&path).unwrap().among(&Members::default()).unwrap());
     let claimed = ClaimedFolder::claim(&path).unwrap();
     let folder = claimed.of(NODE).unwrap();
-    assert!(matches!(error(&path), FolderError::Locked { .. }));
+    assert_matches!(error(&path), FolderError::Locked { .. });
     drop(folder);
-    assert!(matches!(ClaimedFolder::claim(&path), Err(FolderError::Taken { found: NODE, .. })));
+    assert_matches!(ClaimedFolder::claim(&path), Err(FolderError::Taken { found: NODE, .. }));
     assert_eq!(DataFolder::open(&path, NODE).unwrap().node(), NODE);
     fs::write(dir.path().join("thesis.tex"), "x").unwrap();
-    assert!(matches!(ClaimedFolder::claim(dir.path()), Err(FolderError::NotBatons { .. })));
+    assert_matches!(ClaimedFolder::claim(dir.path()), Err(FolderError::NotBatons { .. }));
 }
 
 #[test]
@@ -135,9 +136,9 @@ fn a_founder_does_not_take_the_list_of_an_interrupted_join() {
 fn foreign_files_are_left_alone() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("thesis.tex"), "x").unwrap();
-    assert!(matches!(error(dir.path()), FolderError::NotBatons { .. }));
+    assert_matches!(error(dir.path()), FolderError::NotBatons { .. });
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-    assert!(matches!(error(&dir.path().join("thesis.tex")), FolderError::NotADirectory { .. }));
+    assert_matches!(error(&dir.path().join("thesis.tex")), FolderError::NotADirectory { .. });
 }
 
 #[test]
@@ -153,12 +154,12 @@ fn newer_and_damaged_identities_are_told_apart() {
     let dir = tempfile::tempdir().unwrap();
     let identity = |text: &str| fs::write(dir.path().join(IDENTITY), text).unwrap();
     identity("format = 2\nowner = 'n2'\n");
-    assert!(matches!(error(dir.path()), FolderError::Newer { found: 2, .. }));
+    assert_matches!(error(dir.path()), FolderError::Newer { found: 2, .. });
     for damaged in
         ["", "format = 1\nno", "format = 1\n", "format = -1\nnode = 2\n", "format = 1\nnode = 2\ncluster = 'x'"]
     {
         identity(damaged);
-        assert!(matches!(error(dir.path()), FolderError::Damaged { .. }), "{damaged:?}");
+        assert_matches!(error(dir.path()), FolderError::Damaged { .. }, "{damaged:?}");
     }
 }
 
@@ -175,9 +176,9 @@ fn a_folder_of_another_version_is_refused_before_anything_is_opened() {
         match DataFolder::open(dir.path(), NODE) {
             Ok(_) => assert!(is_spoken, "{version}"),
             Err(error) => {
-                assert!(matches!(&error, FolderError::Unspoken { why, .. } if why.found == version), "{error}");
+                assert_matches!(&error, FolderError::Unspoken { why, .. } if why.found == version);
                 assert!(!is_spoken && !error.is_damage());
-                assert!(matches!(DataFolder::whose(dir.path(), |_| Ok(None)), Err(FolderError::Unspoken { .. })));
+                assert_matches!(DataFolder::whose(dir.path(), |_| Ok(None)), Err(FolderError::Unspoken { .. }));
             }
         }
         assert_eq!(fs::read(dir.path().join(IDENTITY)).unwrap(), identity);
@@ -193,5 +194,5 @@ fn a_disk_has_room() {
 
 #[test]
 fn a_folder_that_cannot_be_made_is_told() {
-    assert!(matches!(error(Path::new("/proc/baton")), FolderError::Io { .. }));
+    assert_matches!(error(Path::new("/proc/baton")), FolderError::Io { .. });
 }

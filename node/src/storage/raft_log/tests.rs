@@ -1,5 +1,6 @@
 use super::*;
 use raft::eraftpb::{ConfState, Entry, HardState};
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use tempfile::TempDir;
@@ -98,11 +99,11 @@ fn a_hole_or_a_compacted_entry_is_refused_and_nothing_written() {
     log.append(&entries(1..=9, 1), true).unwrap();
     log.compact_to(mark(5, 1)).unwrap();
     for refused in [entries(11..=12, 1), entries(5..=6, 1)] {
-        assert!(matches!(log.append(&refused, true), Err(StorageError::Refused { .. })));
+        assert_matches!(log.append(&refused, true), Err(StorageError::Refused { .. }));
     }
     let gap = LogWrite { entries: vec![entry(10, 1), entry(12, 1)], ..LogWrite::default() };
-    assert!(matches!(log.append(&gap, true), Err(StorageError::Refused { .. })));
-    assert!(matches!(log.compact_to(mark(10, 1)), Err(StorageError::Refused { .. })));
+    assert_matches!(log.append(&gap, true), Err(StorageError::Refused { .. }));
+    assert_matches!(log.compact_to(mark(10, 1)), Err(StorageError::Refused { .. }));
     drop(log);
     let (_, recovered) = open(dir.path());
     assert_eq!(indexes(&recovered), [6, 7, 8, 9]);
@@ -402,7 +403,7 @@ fn one_thread_appends_while_another_compacts() {
 fn two_logs_cannot_share_a_folder() {
     let dir = tempfile::tempdir().unwrap();
     let _log = open(dir.path());
-    assert!(matches!(RaftLog::open(dir.path()), Err(StorageError::InUse { .. })));
+    assert_matches!(RaftLog::open(dir.path()).err(), Some(StorageError::InUse { .. }));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use super::record::BLOCK;
 use super::*;
 use baton_core::types::SessionId;
 use bytes::Bytes;
+use std::assert_matches;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
@@ -73,8 +74,8 @@ fn any_range_of_a_slice_can_be_read_also_after_a_restart() {
             for (at, to) in [(0, 0), (0, 1), (len / 2, len), (len.min(BLOCK) - 1, len.min(BLOCK + 1)), (len, len)] {
                 assert_eq!(get(store, id, at as u32, (to - at) as u32).unwrap(), data[at..to]);
             }
-            assert!(matches!(store.get(id, len as u32, 1), Err(SliceError::OutOfRange { .. })));
-            assert!(matches!(store.get(id, 1, u32::MAX), Err(SliceError::OutOfRange { .. })));
+            assert_matches!(store.get(id, len as u32, 1), Err(SliceError::OutOfRange { .. }));
+            assert_matches!(store.get(id, 1, u32::MAX), Err(SliceError::OutOfRange { .. }));
         }
     };
     for (number, len) in lengths.into_iter().enumerate() {
@@ -98,12 +99,12 @@ fn a_slice_has_bytes_but_not_too_many() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     for len in [0, SLICE_MAX + 1] {
-        assert!(matches!(
+        assert_matches!(
             store.put(id(1), &Summed::new(vec![1; len].into()), Cache::Bypass),
             Err(SliceError::Length { .. })
-        ));
+        );
     }
-    assert!(matches!(store.get(id(1), 0, 0), Err(SliceError::Missing { .. })));
+    assert_matches!(store.get(id(1), 0, 0), Err(SliceError::Missing { .. }));
 }
 
 #[test]
@@ -179,7 +180,7 @@ fn deleted_slices_stay_away_and_empty_segments_go() {
     for number in 1..40 {
         store.delete(id(number));
         store.delete(id(number));
-        assert!(matches!(store.get(id(number), 0, 1), Err(SliceError::Missing { .. })));
+        assert_matches!(store.get(id(number), 0, 1), Err(SliceError::Missing { .. }));
     }
     // The first has a slice, the newest is written to.
     assert_eq!(store.tail.segments(), 2);
@@ -208,7 +209,7 @@ fn reading_while_others_delete_never_answers_wrongly() {
                 for number in (0..60).rev() {
                     match get(&store, id(number), 0, 90_000) {
                         Ok(bytes) => assert_eq!(bytes, data(number, 90_000)),
-                        Err(error) => assert!(matches!(error, SliceError::Missing { .. }), "{error}"),
+                        Err(error) => assert_matches!(error, SliceError::Missing { .. }),
                     }
                 }
             });
@@ -233,7 +234,7 @@ fn a_changed_bit_is_found_by_reading_and_by_scrubbing() {
     // The blocks beside it are sound.
     assert_eq!(get(&store, id(3), 0, BLOCK as u32).unwrap(), data(3, BLOCK));
     flip(&segment(dir.path(), 1), store.location(id(5)).unwrap().offset() + 20);
-    assert!(matches!(whole(&store, id(5)), Err(SliceError::Damaged { part: Part::Header, .. })));
+    assert_matches!(whole(&store, id(5)), Err(SliceError::Damaged { part: Part::Header, .. }));
 
     let (mut from, mut damaged, mut slices, mut pieces) = (Some(ScrubPosition::default()), vec![], 0, 0);
     while let Some(position) = from {
@@ -273,10 +274,10 @@ fn bytes_that_changed_on_the_way_are_not_stored() {
     let mut changed = data(1, 9000);
     changed[8000] ^= 8;
     let changed = Summed::with(changed.into(), summed(1, 9000).sums().to_vec()).unwrap();
-    assert!(matches!(store.put(id(1), &changed, Cache::Bypass), Err(SliceError::Changed { .. })));
+    assert_matches!(store.put(id(1), &changed, Cache::Bypass), Err(SliceError::Changed { .. }));
     assert!(!store.contains(id(1)));
     store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
-    assert!(matches!(store.replace(id(1), &changed), Err(SliceError::Changed { .. })));
+    assert_matches!(store.replace(id(1), &changed), Err(SliceError::Changed { .. }));
     assert_eq!(whole(&store, id(1)).unwrap(), data(1, 9000));
 }
 
@@ -294,7 +295,7 @@ fn a_replaced_slice_is_the_new_one_also_when_a_power_cut_undoes_the_removal_of_t
             [..record::data_start(location.len) as usize + 90_000]
             .to_vec();
         (2..2 + between).for_each(|number| store.put(id(number), &summed(number, 100_000), Cache::Bypass).unwrap());
-        assert!(matches!(whole(&store, id(1)), Err(SliceError::Damaged { .. })));
+        assert_matches!(whole(&store, id(1)), Err(SliceError::Damaged { .. }));
         store.replace(id(1), &summed(1, 90_000)).unwrap();
         assert!(store.is_good(id(1)));
         let slices = store.stats().slices;

@@ -10,6 +10,7 @@ use baton_core::types::{Cookie, Ino, Kind, Name, NodeId, Owner, SessionId, Slice
 use baton_proto::SPEAKS;
 use proptest::prelude::*;
 use redb::ReadableTable;
+use std::assert_matches;
 use std::cmp::Reverse;
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -246,7 +247,7 @@ fn nothing_is_applied_twice() {
     let state = open(&dir);
     state.apply(mark(5), [change(1)]).unwrap();
     for index in [5, 4] {
-        assert!(matches!(state.apply(mark(index), [change(2)]), Err(StorageError::Refused { .. })));
+        assert_matches!(state.apply(mark(index), [change(2)]), Err(StorageError::Refused { .. }));
     }
     assert_eq!(state.get(&change(2).0), Ok(None));
 }
@@ -384,7 +385,7 @@ fn a_file_that_is_no_state_is_told() {
 fn two_cannot_open_one_state() {
     let dir = tempfile::tempdir().unwrap();
     let _state = open(&dir);
-    assert!(matches!(State::open(&path(&dir), CACHE), Err(StorageError::InUse { .. })));
+    assert_matches!(State::open(&path(&dir), CACHE).err(), Some(StorageError::InUse { .. }));
 }
 
 #[test]
@@ -437,7 +438,7 @@ fn a_bad_snapshot_leaves_the_old_state() {
     ];
     for (at, parts) in bad.into_iter().enumerate() {
         let error = State::import(&path(&to), CACHE, 25, parts.into_iter().map(Ok)).err().unwrap();
-        assert!(matches!(error, StorageError::BadSnapshot { .. }), "case {at}: {error}");
+        assert_matches!(error, StorageError::BadSnapshot { .. }, "case {at}: {error}");
         let state = open(&to);
         assert_eq!((state.applied(), all(&state)), (mark(9), model.clone()), "case {at}");
     }

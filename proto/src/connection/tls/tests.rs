@@ -11,6 +11,7 @@ use proptest::sample::Index;
 use rustls::client::ClientConnectionData;
 use rustls::server::ServerConnectionData;
 use rustls::{ContentType, NamedGroup};
+use std::assert_matches;
 use std::io::{ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -111,7 +112,7 @@ async fn a_pending_write_cannot_be_repeated_with_fewer_bytes() {
     let mut write = |len| Pin::new(&mut client).poll_write(&mut Context::from_waker(Waker::noop()), &vec![7; len]);
     while let Poll::Ready(Ok(_)) = write(WIDE) {}
     assert!(write(WIDE).is_pending());
-    assert!(matches!(write(1), Poll::Ready(Err(_))));
+    assert_matches!(write(1), Poll::Ready(Err(_)));
 }
 
 #[tokio::test]

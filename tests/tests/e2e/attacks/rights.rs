@@ -10,6 +10,7 @@ use baton_core::session::{Command, ToNode};
 use baton_core::types::{Cookie, Cred, Errno, Ino, SliceId};
 use baton_tests::harness::{eventually, go_first, is_root, sh, sh_within, skip, try_sh};
 use rustix::fs::OFlags;
+use std::assert_matches;
 use std::fs::{self, File, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
@@ -190,7 +191,7 @@ fn a_squashed_mount_gains_nothing_by_claiming_other_users() {
         assert_eq!(eve.ask(list(closed)), Err(Errno::EACCES));
         assert_eq!(eve.ask(Lookup { dir: closed, name: LookupName::Name(name("f")) }), Err(Errno::EACCES));
         let made = eve.act(Mkdir { dir: tmp, name: name(guest), mode: 0o755 });
-        assert!(matches!(&made, Ok(Answer::Attr(made)) if (made.uid, made.gid) == (uid, uid)), "{made:?}");
+        assert_matches!(&made, Ok(Answer::Attr(made)) if (made.uid, made.gid) == (uid, uid));
         sh(mount.dir(), "chmod 4777 open");
         eve.act(write(open)).unwrap();
         assert_eq!(sh(mount.dir(), "stat -c %a open"), "777\n");

@@ -9,6 +9,7 @@ use baton_tests::harness::{
     with_baton,
 };
 use raft::eraftpb::Entry;
+use std::assert_matches;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
@@ -330,7 +331,7 @@ fn a_slice_that_does_not_fit_leaves_its_segment_as_it_was() {
         let Some(disk) = SmallDisk::new(2) else { return };
         let (store, _) = SliceStore::open(disk.path()).unwrap();
         store.put(id(1), &data(1, 500_000), cache).unwrap();
-        assert!(matches!(store.put(id(2), &data(2, 3 << 20), cache), Err(SliceError::Full { .. })));
+        assert_matches!(store.put(id(2), &data(2, 3 << 20), cache), Err(SliceError::Full { .. }));
         store.put(id(3), &data(3, 1 << 20), cache).unwrap();
         drop(store);
         let (store, report) = SliceStore::open(disk.path()).unwrap();
@@ -378,7 +379,7 @@ fn a_slice_that_the_disk_cannot_read_counts_as_damaged() {
     let (store, id) = (SliceStore::open(disk.path()).unwrap().0, SliceId { session: SessionId(1), number: 1 });
     store.put(id, &Summed::new(random(1, 1 << 20).into()), Cache::Bypass).unwrap();
     disk.lose_blocks();
-    assert!(matches!(store.get(id, 0, 5), Err(SliceError::Damaged { .. })));
+    assert_matches!(store.get(id, 0, 5), Err(SliceError::Damaged { .. }));
     assert!(!store.is_good(id));
 }
 

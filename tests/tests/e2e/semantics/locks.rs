@@ -6,6 +6,7 @@ use baton_tests::harness::{
     with_baton,
 };
 use rustix::process::Signal;
+use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -28,7 +29,7 @@ fn holder(file: &Path) -> Process {
 
 fn is_free(file: &Path) -> bool {
     let outcome = try_sh(Path::new("/"), &format!("flock -n {} true", file.display()));
-    assert!(matches!(outcome.code, Some(0 | 1)), "{outcome:?}");
+    assert_matches!(outcome.code, Some(0 | 1));
     outcome.is_ok()
 }
 

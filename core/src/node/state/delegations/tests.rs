@@ -9,6 +9,7 @@ use crate::protocol::{Batch, NEWEST, REFUSES_AFTER_RETURN, RESETS_CTIME, RETURNS
 use crate::session::Command;
 use crate::types::{ClusterId, Cred, Kind, Name, NodeId, Owner, Principal, SliceId, Stamp};
 use raft::eraftpb::Entry;
+use std::assert_matches;
 
 const HOLDER: SessionId = SessionId(1);
 const OTHER: SessionId = SessionId(2);
@@ -237,7 +238,7 @@ fn a_revocation_frees_the_object_and_leaves_the_holder_its_session_and_its_locks
     apply(&mut state, revocation);
     act(&mut state, OTHER, write(0));
     assert_eq!(file(&state).size, 8_192);
-    assert!(matches!(act(&mut state, OTHER, lock(0)), Some(Reply::Done(Answer::LockedBy(Some(_))))));
+    assert_matches!(act(&mut state, OTHER, lock(0)), Some(Reply::Done(Answer::LockedBy(Some(_)))));
     assert_eq!(act(&mut state, HOLDER, Return { dirs: Vec::new(), others: vec![FILE] }), done);
 }
 
