@@ -133,13 +133,16 @@ cluster() {
     local n
     export BATON_CLUSTER=127.0.0.1:7410 BATON_SECRET_FILE=$work/secret
     "$1" secret new >/dev/null
-    for n in 1 2 3; do
-        "$1" node --id $n --data "$work/node$n" --no-announce --regions 1=us-west,2=us-west,3=ireland \
-            --peers 1=127.0.0.1:7410,2=127.0.0.1:7420,3=127.0.0.1:7430 &>"$work/node$n.log" &
-        # shellcheck disable=SC2034
-        node[n]=$!
-    done
+    for n in 1 2 3; do start_node "$1" $n; done
     "$1" status --wait 60 &>/dev/null
+}
+
+# start_node BINARY NUMBER: starts a node of that cluster, in its old folder if it has one.
+start_node() {
+    "$1" node --id "$2" --data "$work/node$2" --no-announce --regions 1=us-west,2=us-west,3=ireland \
+        --peers 1=127.0.0.1:7410,2=127.0.0.1:7420,3=127.0.0.1:7430 &>>"$work/node$2.log" &
+    # shellcheck disable=SC2034
+    node[$2]=$!
 }
 
 # mounts BINARY: mounts that cluster at /mnt/web and /mnt/backup. The first mount has its metrics at port 7402.
