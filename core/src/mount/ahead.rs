@@ -39,12 +39,11 @@ use crate::types::{Cookie, Errno, Ino, Kind, Name, Object};
 use awaited::{Awaited, page_around};
 use missing::Missing;
 use std::collections::{BTreeMap, VecDeque};
-use unused::Unused;
+use unused::{DIRECTORIES_AHEAD, Unused};
 use xattrs::Xattrs;
 
 const UNDER_WAY_MAX: usize = 32;
-/// The most and the fewest directories that are listed ahead of a walk, depending on the room in the cache.
-const DIRECTORIES_AHEAD: usize = 64;
+/// The fewest directories that are listed ahead of a walk, even if the cache has little room.
 const DIRECTORIES_AHEAD_MIN: usize = 4;
 /// A directory that is listed ahead counts once for each so many entries of its first page.
 const ENTRIES_AHEAD: usize = 256;

@@ -5,10 +5,11 @@
 //!
 //! Invariant: only a guess that was used pays for another one.
 
-use super::DIRECTORIES_AHEAD;
 use crate::types::Ino;
 use std::collections::VecDeque;
 
+/// The most directories that are listed ahead of a walk.
+pub(super) const DIRECTORIES_AHEAD: usize = 64;
 const BATCH: usize = DIRECTORIES_AHEAD / 4;
 
 #[derive(Default)]
