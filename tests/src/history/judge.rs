@@ -11,6 +11,7 @@ use baton_sim::check::{self, Act, History, NameId, Record, Saw};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
@@ -58,15 +59,30 @@ pub struct Judged {
     pub unknown: usize,
     /// Files and directories for which the search for an order was given up.
     pub undecided: u64,
-    /// The longest call that ended.
-    pub longest: Duration,
+    pub longest: Longest,
+}
+
+/// The longest call that ended.
+#[derive(Debug, Default)]
+pub struct Longest {
+    /// The call's start and end, on the clock of [`now`](super::now).
+    pub during: Range<u64>,
+    /// The call and its mount, in words.
+    what: String,
+}
+
+impl Longest {
+    fn took(&self) -> Duration {
+        Duration::from_nanos(self.during.end - self.during.start)
+    }
 }
 
 impl Display for Judged {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Judged { windows, calls, unknown, undecided, longest } = self;
         write!(f, "{calls} recorded calls in {windows} windows are linearizable ")?;
-        write!(f, "({unknown} of unknown outcome, {undecided} searches given up, the longest call took {longest:.2?})")
+        write!(f, "({unknown} of unknown outcome, {undecided} searches given up, ")?;
+        write!(f, "the longest call took {:.2?}: {})", longest.took(), longest.what)
     }
 }
 
@@ -129,8 +145,11 @@ fn judge_each(folder: &Path, about: &About, one: impl Fn(Vec<Call>) -> Result<u6
         judged.windows += 1;
         judged.calls += calls.len();
         judged.unknown += calls.iter().filter(|call| call.record.is_open()).count();
-        for Call { record, .. } in calls.iter().filter(|call| !call.record.is_open()) {
-            judged.longest = judged.longest.max(Duration::from_nanos(record.ended - record.began));
+        for Call { mount, record, .. } in calls.iter().filter(|call| !call.record.is_open()) {
+            if Duration::from_nanos(record.ended - record.began) > judged.longest.took() {
+                let what = format!("{:?} on mount {mount}", record.act);
+                judged.longest = Longest { during: record.began..record.ended, what };
+            }
         }
         judged.undecided += one(calls).map_err(|why| format!("window {window}: {why}"))?;
     }

@@ -21,7 +21,7 @@ mod line;
 mod program;
 mod recorders;
 
-pub use judge::{Judged, judge_again};
+pub use judge::{Judged, Longest, judge_again};
 pub use program::Program;
 pub use recorders::Recorders;
 

@@ -303,7 +303,7 @@ fn every_promised_result_outlives_everything_that_goes_wrong() {
     let stop = AtomicBool::new(false);
     let (counted, committed, inserted) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
     let mut struck: Vec<(Fault, Instant)> = Vec::new();
-    let began = Instant::now();
+    let (began, origin) = (Instant::now(), history::now());
     let mut promised = std::thread::scope(|scope| {
         let count = |counter| _ = counted.fetch_add(counts(counter, &stop), Ordering::SeqCst);
         let mut programs = Vec::from_iter(counters.iter().map(|counter| scope.spawn(move || count(counter))));
@@ -365,6 +365,9 @@ fn every_promised_result_outlives_everything_that_goes_wrong() {
     eventually("a deep check finds nothing", Duration::from_secs(60), || chaos.cluster.deep_check(&[]).ok());
     println!("seed {seed}: {files} files kept, {counted} counts, {committed} commits, {inserted} inserts");
     println!("  {judged}");
+    let [from, to] =
+        [judged.longest.during.start, judged.longest.during.end].map(|at| at.saturating_sub(origin) as f64 / 1e9);
+    println!("  that call lasted from {from:.1} s to {to:.1} s in the list of faults");
     let of_the_dead: Vec<usize> = promised.iter().skip(loads.len()).map(Promised::lines).collect();
     println!("  lines that programs on mounts that were killed wrote before: {of_the_dead:?}");
     assert!(of_the_dead.iter().sum::<usize>() > 0, "they wrote nothing");
