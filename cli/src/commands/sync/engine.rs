@@ -11,6 +11,7 @@
 use super::aside::Authors;
 use super::hands::{Done, Sides, trouble};
 use super::location::errno;
+use super::missing::Missing;
 use super::pass::{End, Pass};
 use super::plan::{Below, Pair, Planner, Side, States, Step, Thing, Way, topmost};
 use super::report::Report;
@@ -47,6 +48,7 @@ pub(super) struct Engine<S> {
     /// Steps that failed or were overtaken, by path: the time of the next attempt, and the number of attempts so far.
     put_off: HashMap<Below, (Instant, u32)>,
     look_again: Vec<(Instant, Below)>,
+    missing: Missing,
     /// Sides that still need a complete look. Without it, a missing name does not mean a removal.
     unseen: HashSet<Side>,
     /// Whether the cluster has not answered in time. A change may still happen then.
@@ -80,6 +82,7 @@ impl<S: Sides> Engine<S> {
             report,
             put_off: HashMap::new(),
             look_again: Vec::new(),
+            missing: Missing::default(),
             unseen: Side::BOTH.into(),
             is_unanswered: false,
         }
@@ -95,6 +98,11 @@ impl<S: Sides> Engine<S> {
         Ok(())
     }
 
+    /// Ends a single run, after which no report is heard any more.
+    pub(super) fn finish(&mut self) -> Result<(), Failure> {
+        self.missing.give_up(self.sides.journal()).map_err(not_recorded)
+    }
+
     /// Looks at everything on one side.
     pub(super) fn look_at_all(&mut self, side: Side) -> Result<(), Failure> {
         self.look_at(side, b"", true)
@@ -102,7 +110,12 @@ impl<S: Sides> Engine<S> {
 
     pub(super) fn look_at(&mut self, side: Side, path: &[u8], deep: bool) -> Result<(), Failure> {
         let found = self.look(side, path, deep);
-        self.looked(side, path, found)
+        self.looked(side, path, found)?;
+        // The states lack a folder that the rules leave out.
+        if deep && self.states.on(side).get(path).is_none_or(Thing::is_folder) {
+            self.missing.reported(side, path);
+        }
+        Ok(())
     }
 
     /// Looks at a path and everything below it. The content of a known subfolder is skipped, unless `deep` is set.
@@ -179,7 +192,7 @@ impl<S: Sides> Engine<S> {
         self.is_unanswered = false;
         if !self.options.is_dry {
             for hidden in self.sides.journal().hidden() {
-                if let Err(why) = self.sides.names(hidden.on).settle(&hidden) {
+                if let Err(why) = self.missing.settle(&self.sides.names(hidden.on), &hidden, self.sides.now()) {
                     self.report.trouble(&trouble(&hidden.at, &why));
                     self.look_after(AGAIN_AFTER, &hidden.name);
                 }

@@ -5,7 +5,7 @@ use super::hidden::{Hidden, in_folder, last_of, staged};
 use super::inode::{identity, modified};
 use super::journal::Journal;
 use super::late::Late;
-use super::location::{Location, errno};
+use super::location::{Discard, Location, errno};
 use super::marks::Marks;
 use super::place::{Place, open_itself};
 use super::plan::{Below, Body, Side, Thing};
@@ -98,21 +98,23 @@ impl Here {
         Err(Errno::EEXIST.into())
     }
 
-    /// Returns the current path of something hidden. Hidden names are unique, so it is found even if its folder was
-    /// renamed.
-    fn find_hidden(&self, at: &[u8]) -> io::Result<Option<Below>> {
+    /// Returns the current path of something hidden. Hidden names are unique, so it is found even if its folder has
+    /// moved to `within` or below it.
+    fn find_hidden(&self, at: &[u8], within: &[u8]) -> io::Result<Option<Below>> {
         if gone_is_none(self.place(at).and_then(|place| place.metadata()))?.is_some() {
             return Ok(Some(at.to_vec()));
         }
-        let name = OsStr::from_bytes(last_of(at));
-        let mut folders = vec![self.root.clone()];
+        let mut folders = vec![within.to_vec()];
         while let Some(folder) = folders.pop() {
-            for entry in gone_is_none(fs::read_dir(folder))?.into_iter().flatten().flatten() {
-                if entry.file_name() == name {
-                    return Ok(self.below(&entry.path()));
+            let listed = gone_is_none(self.place(&folder).and_then(|place| place.list()))?;
+            let Some((_folder, entries)) = listed else { continue };
+            for entry in entries.flatten() {
+                let path = in_folder(&folder, entry.file_name().as_bytes());
+                if last_of(&path) == last_of(at) {
+                    return Ok(Some(path));
                 }
                 if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-                    folders.push(entry.path());
+                    folders.push(path);
                 }
             }
         }
@@ -252,23 +254,23 @@ impl Location for Here {
         Ok(())
     }
 
-    fn discard(&self, hidden: &Hidden) -> Result<Option<Below>, Why> {
-        let Some(now) = self.find_hidden(&hidden.at)? else { return Ok(None) };
+    fn discard(&self, hidden: &Hidden, within: &[u8]) -> Result<Discard, Why> {
+        let Some(now) = self.find_hidden(&hidden.at, within)? else { return Ok(Discard::Missing) };
         let place = self.place(&now)?;
         let about = place.metadata()?;
         // A file that this process may not read is not held open.
         let file = if about.is_file() { place.open(OFlags::RDONLY).ok() } else { None };
         if self.thing(&about, place.path())?.is_none_or(|found| !hidden.knows(&found)) {
-            return Ok(Some(now));
+            return Ok(Discard::Kept(now));
         }
         match self.remove(&now, about.is_dir()) {
-            Err(why) if matches!(errno(&why), Some(Errno::ENOTEMPTY | Errno::EEXIST)) => return Ok(Some(now)),
+            Err(why) if matches!(errno(&why), Some(Errno::ENOTEMPTY | Errno::EEXIST)) => return Ok(Discard::Kept(now)),
             outcome => outcome?,
         }
         if let Some(file) = file {
             self.late.hold(&hidden.name, file, &about)?;
         }
-        Ok(None)
+        Ok(Discard::Removed)
     }
 
     fn make_folder(&self, path: &[u8], mode: u16) -> Result<(), Why> {
@@ -329,10 +331,16 @@ mod tests {
         fs::create_dir_all(folder.join("new/in")).unwrap();
         let here = here_in(&folder);
         let hidden = Hidden { on: Side::Here, at: staged(b"old/in/a"), name: b"old/in/a".to_vec(), known: Vec::new() };
-        assert_eq!(here.discard(&hidden).unwrap(), None);
+        assert_eq!(here.discard(&hidden, b"").unwrap(), Discard::Missing);
         let now = [b"new/in/", last_of(&hidden.at)].concat();
         fs::write(here.at(&now), "somebody's").unwrap();
-        assert_eq!(here.discard(&hidden).unwrap(), Some(now));
+        symlink("new", folder.join("link")).unwrap();
+        for within in ["", "new", "new/in"] {
+            assert_eq!(here.discard(&hidden, within.as_bytes()).unwrap(), Discard::Kept(now.clone()), "{within}");
+        }
+        for within in ["old", "link", "link/in"] {
+            assert_eq!(here.discard(&hidden, within.as_bytes()).unwrap(), Discard::Missing, "{within}");
+        }
         fs::remove_dir_all(folder).unwrap();
     }
 
@@ -384,7 +392,7 @@ mod tests {
         for name in ["written", "left"] {
             let known = here.look(name.as_bytes()).unwrap().into_iter().collect();
             let hidden = Hidden { on: Side::Here, at: name.into(), name: name.into(), known };
-            assert_eq!(here.discard(&hidden).unwrap(), None);
+            assert_eq!(here.discard(&hidden, b"").unwrap(), Discard::Removed);
         }
         open.write_all(b"late!").unwrap();
         open.set_permissions(Permissions::from_mode(0o4755)).unwrap();

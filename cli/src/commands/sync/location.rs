@@ -28,9 +28,19 @@ pub(super) trait Location: Sync {
     fn make_link(&self, path: &[u8], target: &[u8]) -> Result<(), Why>;
     fn set_mode(&self, path: &[u8], mode: u16) -> Result<(), Why>;
 
-    /// Removes a hidden thing if it is a known one. Otherwise returns its current path, because somebody may have
-    /// renamed its folder.
-    fn discard(&self, hidden: &Hidden) -> Result<Option<Below>, Why>;
+    /// Removes a hidden thing if it is a known one. Somebody may have renamed its folder, so the folder `within` and
+    /// everything below it is searched if the thing is not at its path.
+    fn discard(&self, hidden: &Hidden, within: &[u8]) -> Result<Discard, Why>;
+}
+
+/// The result of [`Location::discard`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Discard {
+    Removed,
+    /// The thing is somebody's change, and has this path now.
+    Kept(Below),
+    /// The thing was not found, so it stays in the journal: see [`missing`](super::missing).
+    Missing,
 }
 
 /// The sign that somebody changed a thing since the last look at it, so that another look is needed.
@@ -86,14 +96,11 @@ impl Names<'_> {
             Err(why) if errno(&why) == Some(Errno::ENOENT) => {}
             outcome => {
                 outcome?;
-                let Some(now) = self.location.discard(&hidden)? else {
-                    self.journal.hides_no_more(&hidden)?;
-                    return Ok(Ok(()));
-                };
+                let Discard::Kept(now) = self.discard(&hidden, b"")? else { return Ok(Ok(())) };
                 self.change_back(&now, &hidden.name_at(&now))?;
             }
         }
-        self.settle(&hidden)?;
+        self.settle(&hidden, b"")?;
         Ok(Err(Overtaken))
     }
 
@@ -111,28 +118,36 @@ impl Names<'_> {
         }
         let hidden = Hidden { on: self.on, at: staged(path), name: path.to_vec(), known: vec![old.clone()] };
         self.journal.hides(&hidden)?;
-        let is_gone = match self.location.rename(path, &hidden.at, RenameHow::NoReplace) {
-            Err(why) if errno(&why) == Some(Errno::ENOENT) => true,
-            outcome => {
-                outcome?;
-                self.location.discard(&hidden)?.is_none()
+        match self.location.rename(path, &hidden.at, RenameHow::NoReplace) {
+            Err(why) if errno(&why) == Some(Errno::ENOENT) => {
+                self.journal.hides_no_more(&hidden)?;
+                return Ok(Ok(()));
             }
-        };
-        if is_gone {
-            self.journal.hides_no_more(&hidden)?;
-            return Ok(Ok(()));
+            outcome => outcome?,
         }
-        self.settle(&hidden)?;
+        let Discard::Kept(_) = self.discard(&hidden, b"")? else { return Ok(Ok(())) };
+        self.settle(&hidden, b"")?;
         Ok(Err(Overtaken))
     }
 
     /// Cleans up after a step that broke off. A known thing is removed. Somebody's change gets its name back, or one
-    /// beside it.
-    pub(super) fn settle(&self, hidden: &Hidden) -> Result<(), Why> {
-        if let Some(now) = self.location.discard(hidden)? {
-            self.give_back(&now, &hidden.name_at(&now))?;
+    /// beside it. Returns whether the thing was found, at its path or below `within`.
+    pub(super) fn settle(&self, hidden: &Hidden, within: &[u8]) -> Result<bool, Why> {
+        let outcome = self.discard(hidden, within)?;
+        if let Discard::Kept(now) = &outcome {
+            self.give_back(now, &hidden.name_at(now))?;
+            self.journal.hides_no_more(hidden)?;
         }
-        Ok(self.journal.hides_no_more(hidden)?)
+        Ok(outcome != Discard::Missing)
+    }
+
+    /// Removes a hidden thing if it is a known one, and records that.
+    fn discard(&self, hidden: &Hidden, within: &[u8]) -> Result<Discard, Why> {
+        let outcome = self.location.discard(hidden, within)?;
+        if outcome == Discard::Removed {
+            self.journal.hides_no_more(hidden)?;
+        }
+        Ok(outcome)
     }
 
     fn give_back(&self, now: &[u8], name: &[u8]) -> Result<(), Why> {

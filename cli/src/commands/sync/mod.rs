@@ -20,6 +20,7 @@ mod journal;
 mod late;
 mod location;
 mod marks;
+mod missing;
 mod news;
 mod pass;
 mod place;
@@ -218,7 +219,7 @@ impl SyncCommand {
                 }
                 let has_unread = engine.report.had_trouble() && engine.has_looks_left();
                 if all && !has_unread || self.dry_run {
-                    return Ok(());
+                    return engine.finish();
                 }
                 if engine.report.had_trouble() {
                     return Err(Failure::Told(1));

@@ -5,7 +5,7 @@ use super::here::Here;
 use super::hidden::{Hidden, in_folder, last_of, staged};
 use super::journal::Session;
 use super::late::{HELD_FOR, HELD_MAX};
-use super::location::{Location, Outcome, Overtaken, errno};
+use super::location::{Discard, Location, Outcome, Overtaken, errno};
 use super::plan::{Below, Body, Side, Thing, parent, take_all};
 use super::rules::Rules;
 use crate::cluster::Connected;
@@ -227,14 +227,17 @@ impl There {
         Ok(())
     }
 
-    /// Returns something hidden, and its current path. Hidden names are unique, so it is found even if its folder was
-    /// renamed.
-    fn find_hidden(&self, at: &[u8]) -> Result<Option<(Below, Thing)>, Why> {
+    /// Returns something hidden, and its current path. Hidden names are unique, so it is found even if its folder has
+    /// moved to `within` or below it.
+    fn find_hidden(&self, at: &[u8], within: &[u8]) -> Result<Option<(Below, Thing)>, Why> {
         if let Some(found) = self.look(at)? {
             return Ok(Some((at.to_vec(), found)));
         }
         let name = name_of(at)?;
-        let mut folders = vec![(Below::new(), self.root_ino)];
+        let mut folders = match self.find_folder(within) {
+            Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ESTALE) => return Ok(None),
+            dir => vec![(within.to_vec(), dir?)],
+        };
         while let Some((folder, dir)) = folders.pop() {
             for entry in self.entries(dir)? {
                 let path = in_folder(&folder, entry.name.as_bytes());
@@ -410,25 +413,25 @@ impl Location for There {
         self.in_folder(path, |dir, name| self.tree().remove(dir, name, kind))
     }
 
-    fn discard(&self, hidden: &Hidden) -> Result<Option<Below>, Why> {
-        let Some((now, found)) = self.find_hidden(&hidden.at)? else { return Ok(None) };
+    fn discard(&self, hidden: &Hidden, within: &[u8]) -> Result<Discard, Why> {
+        let Some((now, found)) = self.find_hidden(&hidden.at, within)? else { return Ok(Discard::Missing) };
         let may_be_open = matches!(found.body, Body::File { .. }) && self.late().len() < HELD_MAX;
         // A file that this process may not read is not held open.
         let file = if may_be_open { self.tree().open(Ino(found.id)).ok() } else { None };
         let is_as_found = file.as_ref().is_none_or(|file| file.attr.content.0 as i64 == mark(&found));
         if !hidden.knows(&found) || !is_as_found {
-            return Ok(Some(now));
+            return Ok(Discard::Kept(now));
         }
         match self.remove(&now, found.is_folder()) {
             Err(why) if matches!(errno(&why), Some(Errno::ENOTEMPTY | Errno::EEXIST)) => {
-                return Ok(Some(now));
+                return Ok(Discard::Kept(now));
             }
             outcome => outcome?,
         }
         if let Some(file) = file {
             self.late().push((Instant::now(), hidden.name.clone(), file.leave_open()));
         }
-        Ok(None)
+        Ok(Discard::Removed)
     }
 
     fn make_folder(&self, path: &[u8], mode: u16) -> Result<(), Why> {

@@ -262,9 +262,9 @@ fn a_folder_that_is_gone_empties_nothing() {
     assert_eq!(sh(&kept.here, "cat a b"), "1\n2\n");
 }
 
-/// A file is hidden for a moment before it is removed. Over a slow link, that moment is long enough to kill the run.
-#[test]
-fn a_change_that_a_killed_run_had_hidden_comes_back_though_its_folder_was_renamed() {
+/// Leaves a change of `d/f` in the tree under a hidden name. A file is hidden for a moment before it is removed. Over a
+/// slow link, that moment is long enough to kill the run.
+fn with_a_hidden_change() -> Kept {
     let kept = Kept::new();
     sh(&kept.here, "mkdir d; echo old > d/f");
     kept.once(&[]);
@@ -276,9 +276,25 @@ fn a_change_that_a_killed_run_had_hidden_comes_back_though_its_folder_was_rename
     catch("the file is hidden", SOON, || listed_paths(&kept.there).into_iter().find(is_hidden));
     sync.kill();
     open.write_all(b"new\n").unwrap();
+    kept
+}
+
+#[test]
+fn a_change_that_a_killed_run_had_hidden_comes_back_though_its_folder_was_renamed() {
+    let kept = with_a_hidden_change();
     sh(&kept.there, "mv d e");
     kept.once(&[]);
     assert_eq!(sh(&kept.here, "cat e/f"), "old\nnew\n");
+}
+
+#[test]
+fn a_hidden_change_comes_back_though_its_folder_was_away_during_the_search() {
+    let kept = with_a_hidden_change();
+    sh(&kept.there, "mv d ../away");
+    let _sync = kept.start(&[]);
+    sh(&kept.there, "mv ../away e");
+    let is_back = || std::fs::read_to_string(kept.here.join("e/f")).ok().filter(|text| text == "old\nnew\n");
+    eventually("the change has its name again", SOON, is_back);
 }
 
 /// The network may still carry what a killed run had sent.

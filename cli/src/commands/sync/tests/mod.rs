@@ -8,8 +8,10 @@ mod world;
 
 use super::engine::{Engine, Options};
 use super::hands::Sides;
+use super::hidden::{Hidden, staged};
 use super::journal::{Journal, Past};
-use super::plan::{Below, Side, Step, Way};
+use super::missing::{AWAITED, AWAITED_MAX};
+use super::plan::{Below, Side, Step, Way, take_all};
 use super::rules::Rules;
 use crate::failure::Failure;
 use baton_core::meta::ops::RenameHow;
@@ -125,6 +127,52 @@ fn a_step_of_a_killed_run_is_not_taken_for_somebodys_change() {
         next.start().unwrap();
         finish(&world, next, case);
     }
+}
+
+/// Returns a new run, whose journal names a hidden change of `d/a`.
+fn after_hiding(world: &Shared, earlier: &Engine<Both>, on: Side) -> Engine<Both> {
+    let hidden = Hidden { on, at: staged(b"d/a"), name: b"d/a".into(), known: Vec::new() };
+    earlier.sides.journal().hides(&hidden).unwrap();
+    world.lock().write(on, &hidden.at, "changed".into());
+    world.lock().written.insert("changed".into());
+    engine(world, usize::MAX)
+}
+
+#[test]
+fn a_hidden_change_comes_back_although_the_search_has_missed_its_folder() {
+    for side in Side::BOTH {
+        let (world, first) = in_step(0);
+        let mut next = after_hiding(&world, &first, side);
+        let away = take_all(world.lock().on(side), b"d");
+        run(&world, &mut next, 3).unwrap();
+        world.lock().on(side).extend(away);
+        world.lock().report(side, b"d");
+        finish(&world, next, 0);
+    }
+}
+
+#[test]
+fn a_hidden_thing_that_is_gone_leaves_the_journal_after_a_while_or_after_a_single_run() {
+    for is_single in [false, true] {
+        let (world, first) = in_step(0);
+        let mut next = after_hiding(&world, &first, Side::Here);
+        take_all(world.lock().on(Side::Here), b"d");
+        run(&world, &mut next, 3).unwrap();
+        assert_eq!(next.sides.journal().hidden().len(), 1);
+        if is_single { next.finish() } else { round(&world, &mut next, AWAITED).map(drop) }.unwrap();
+        assert_eq!(next.sides.journal().hidden(), []);
+    }
+}
+
+#[test]
+fn only_so_many_hidden_things_are_awaited() {
+    let (_world, mut engine) = in_step(0);
+    for _ in 0..2 * AWAITED_MAX {
+        let hidden = Hidden { on: Side::Here, at: staged(b"d/a"), name: b"d/a".into(), known: Vec::new() };
+        engine.sides.journal().hides(&hidden).unwrap();
+    }
+    engine.work().unwrap();
+    assert_eq!(engine.sides.journal().hidden().len(), AWAITED_MAX);
 }
 
 #[test]

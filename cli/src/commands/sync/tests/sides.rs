@@ -4,7 +4,7 @@ use super::world::{World, show};
 use crate::commands::sync::hands::{Brought, Sides};
 use crate::commands::sync::hidden::{Hidden, last_of, staged};
 use crate::commands::sync::journal::Journal;
-use crate::commands::sync::location::{Location, Outcome, Overtaken};
+use crate::commands::sync::location::{Discard, Location, Outcome, Overtaken};
 use crate::commands::sync::plan::{Below, Body, Side, States, Step, Thing, parent};
 use crate::commands::sync::report::Report;
 use crate::commands::sync::rules::Rules;
@@ -80,6 +80,22 @@ impl Folder {
         let is_late = world.is_busy && world.below(40) == 0;
         if world.lives_for == 0 || is_late { Err(Errno::ETIMEDOUT.into()) } else { Ok(()) }
     }
+
+    /// Lists one folder in each move, so a thing that moves meanwhile may be seen twice or not at all.
+    fn list(&self, path: &[u8], is_shown: impl Fn(&[u8]) -> bool) -> Result<BTreeMap<Below, Thing>, Why> {
+        let mut found = BTreeMap::new();
+        let mut left = Vec::from_iter(self.look(path)?.map(|thing| (path.to_vec(), thing)));
+        while let Some((path, thing)) = left.pop() {
+            if thing.is_folder() {
+                let mut world = self.world.lock();
+                world.moves()?;
+                let entries = world.on(self.side).iter().filter(|(name, _)| parent(name) == path && is_shown(name));
+                left.extend(entries.map(|(name, thing)| (name.clone(), thing.clone())));
+            }
+            found.extend((!path.is_empty()).then_some((path, thing)));
+        }
+        Ok(found)
+    }
 }
 
 impl Location for Folder {
@@ -90,20 +106,8 @@ impl Location for Folder {
         Ok(world.on(self.side).get(path).cloned().or(root))
     }
 
-    /// Lists one folder in each move, so a thing that moves meanwhile may be seen twice or not at all.
     fn walk(&self, path: &[u8], _: &Rules) -> Result<BTreeMap<Below, Thing>, Why> {
-        let mut found = BTreeMap::new();
-        let mut left = Vec::from_iter(self.look(path)?.map(|thing| (path.to_vec(), thing)));
-        while let Some((path, thing)) = left.pop() {
-            if thing.is_folder() {
-                let mut world = self.world.lock();
-                world.moves()?;
-                let entries = world.on(self.side).iter().filter(|(name, _)| parent(name) == path && !is_part(name));
-                left.extend(entries.map(|(name, thing)| (name.clone(), thing.clone())));
-            }
-            found.extend((!path.is_empty()).then_some((path, thing)));
-        }
-        Ok(found)
+        self.list(path, |name| !is_part(name))
     }
 
     fn rename(&self, from: &[u8], to: &[u8], how: RenameHow) -> Result<(), Why> {
@@ -148,17 +152,21 @@ impl Location for Folder {
     }
 
     /// Looks and removes in one moment. Later writes to a hidden file are the concern of [`super::late`].
-    fn discard(&self, hidden: &Hidden) -> Result<Option<Below>, Why> {
-        let mut left = None;
-        self.change(format!("discard {}", show(&hidden.at)), |world| {
-            let now = world.on(self.side).iter().find(|(path, _)| last_of(path) == last_of(&hidden.at));
-            let Some((now, found)) = now.map(|(path, found)| (path.clone(), found.clone())) else { return Ok(()) };
-            if !hidden.knows(&found) || world.remove(self.side, &now).is_err() {
-                left = Some(now);
+    fn discard(&self, hidden: &Hidden, within: &[u8]) -> Result<Discard, Why> {
+        let now = match self.look(&hidden.at)? {
+            Some(_) => Some(hidden.at.clone()),
+            None => self.list(within, |_| true)?.into_keys().find(|path| last_of(path) == last_of(&hidden.at)),
+        };
+        let mut outcome = Discard::Missing;
+        let Some(now) = now else { return Ok(outcome) };
+        self.change(format!("discard {}", show(&now)), |world| {
+            if let Some(found) = world.on(self.side).get(&now).cloned() {
+                let is_removed = hidden.knows(&found) && world.remove(self.side, &now).is_ok();
+                outcome = if is_removed { Discard::Removed } else { Discard::Kept(now) };
             }
             Ok(())
         })?;
-        Ok(left)
+        Ok(outcome)
     }
 }
 
