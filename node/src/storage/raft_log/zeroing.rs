@@ -1,4 +1,4 @@
-//! # Zeros ahead of short writes
+//! # Zeros after the log's last batch
 //!
 //! The engine extends a log file with `fallocate`. The first write to each such block changes the file's metadata, so
 //! its sync also waits for the file system's journal, and takes nearly twice as long. Recycled files have no such
@@ -9,11 +9,14 @@
 //!   | batches | zeros | only allocated |
 //!             ^ the next write
 //! ```
+//! A recycled file has another cost. If a write ends within a block that the kernel has not cached, the kernel first reads
+//! the old bytes of that block. So such a write fills its last block with zeros.
+//!
 //! Invariants:
-//! * zeros go only after the last batch, and only where the engine has allocated the file;
+//! * zeros go only after the last batch, and never make a file longer than the engine has;
 //! * a run has no more zeros ahead than it has written bytes, so long writes are hardly ever written twice.
 
-use raft_engine::env::{DefaultFileSystem, FileSystem, Permission, WriteExt};
+use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::path::Path;
@@ -23,6 +26,8 @@ use std::sync::Arc;
 const SHORT_MAX: usize = 20 << 10;
 /// The most zeros that one sync has to wait for. With 512 KiB, such a commit took four times as long as the others.
 const AHEAD_MAX: usize = 128 << 10;
+/// The size of a block in the usual file systems.
+const BLOCK: usize = 4 << 10;
 /// The zeros of one system call. Longer writes get larger folios, which makes each later sync slower.
 static ZEROS: [u8; 16 << 10] = [0; _];
 
@@ -31,6 +36,8 @@ pub(super) struct Zeroing;
 
 pub(super) struct Writer<F> {
     file: F,
+    /// The length of the part that the disk had before this writer.
+    old_len: usize,
     /// The part of the file that is allocated, and has no zeros yet.
     unwritten: Range<usize>,
     /// The bytes that were written since the last long write, up to [`AHEAD_MAX`].
@@ -38,8 +45,26 @@ pub(super) struct Writer<F> {
 }
 
 impl<F: Write + Seek> Writer<F> {
-    fn new(file: F) -> Writer<F> {
-        Writer { file, unwritten: 0..0, run: 0 }
+    fn new(file: F, old_len: usize) -> Writer<F> {
+        Writer { file, old_len, unwritten: 0..0, run: 0 }
+    }
+
+    /// Writes some of these bytes, and leaves no old block partly written. Returns their number.
+    fn write_whole_blocks(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let start = self.file.stream_position()? as usize;
+        let end = start + bytes.len();
+        let (in_last_block, block_end) = (end % BLOCK, end.next_multiple_of(BLOCK));
+        // An earlier write has brought its own last block into the cache.
+        if !(1..=bytes.len()).contains(&in_last_block) || block_end > self.old_len {
+            return self.file.write(bytes);
+        }
+        // A long write is not worth a copy. Its last block comes with the next call.
+        if bytes.len() > SHORT_MAX {
+            return self.file.write(&bytes[..bytes.len() - in_last_block]);
+        }
+        self.file.write_all(&[bytes, &ZEROS[..block_end - end]].concat())?;
+        self.file.seek(SeekFrom::Start(end as u64))?;
+        Ok(bytes.len())
     }
 
     fn write_zeros(&mut self, len: usize) -> io::Result<()> {
@@ -49,7 +74,7 @@ impl<F: Write + Seek> Writer<F> {
 
 impl<F: Write + Seek> Write for Writer<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let len = self.file.write(bytes)?;
+        let len = self.write_whole_blocks(bytes)?;
         self.run = if len > SHORT_MAX { 0 } else { AHEAD_MAX.min(self.run + len) };
         let end = self.file.stream_position()? as usize;
         if self.unwritten.contains(&end) {
@@ -74,7 +99,7 @@ impl<F: Seek> Seek for Writer<F> {
 
 impl<F: WriteExt> WriteExt for Writer<F> {
     fn truncate(&mut self, len: usize) -> io::Result<()> {
-        self.unwritten = 0..0;
+        (self.old_len, self.unwritten) = (self.old_len.min(len), 0..0);
         self.file.truncate(len)
     }
 
@@ -111,7 +136,8 @@ impl FileSystem for Zeroing {
     }
 
     fn new_writer(&self, handle: Arc<Self::Handle>) -> io::Result<Self::Writer> {
-        DefaultFileSystem.new_writer(handle).map(Writer::new)
+        let old_len = handle.file_size()?;
+        Ok(Writer::new(DefaultFileSystem.new_writer(handle)?, old_len))
     }
 }
 
@@ -122,7 +148,7 @@ mod tests {
 
     /// Returns a writer whose file has only the bytes that were written.
     fn allocated(len: usize) -> Writer<Cursor<Vec<u8>>> {
-        Writer { unwritten: 0..len, ..Writer::new(Cursor::default()) }
+        Writer { unwritten: 0..len, ..Writer::new(Cursor::default(), 0) }
     }
 
     #[test]
@@ -146,9 +172,47 @@ mod tests {
         assert_eq!(writer.file.get_ref().len(), 108_050 + 50);
     }
 
+    /// Returns the bytes that this thread has read from disks.
+    fn read_from_disks() -> u64 {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")).unwrap().parse().unwrap()
+    }
+
+    #[test]
+    fn writes_to_a_recycled_file_read_nothing_from_the_disk() {
+        const OLD_LEN: usize = 4 << 20;
+        let batches =
+            Vec::from_iter([60, 8_000, 132, 100_000, 1, 4_096].repeat(30).into_iter().map(|len| vec![1; len]));
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        file.write_all(&vec![9; OLD_LEN]).and_then(|()| file.as_file().sync_all()).unwrap();
+        // The first round also brings this test's code into memory.
+        let [_, read] = [(); 2].map(|()| {
+            let handle = Zeroing.open(&file, Permission::ReadWrite).unwrap();
+            let mut writer = Zeroing.new_writer(Arc::new(handle)).unwrap();
+            file.as_file().sync_all().unwrap();
+            rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+            let before = read_from_disks();
+            batches.iter().for_each(|batch| writer.write_all(batch).unwrap());
+            read_from_disks() - before
+        });
+        assert_eq!(read, 0);
+
+        let mut expected = batches.concat();
+        expected.resize(expected.len().next_multiple_of(BLOCK), 0);
+        expected.resize(OLD_LEN, 9);
+        assert!(std::fs::read(&file).unwrap() == expected);
+    }
+
+    #[test]
+    fn zeros_do_not_extend_a_recycled_file() {
+        let mut writer = Writer::new(Cursor::new(vec![9; 100]), 100);
+        writer.write_all(&[1; 60]).unwrap();
+        assert_eq!(writer.file.into_inner().len(), 100);
+    }
+
     #[test]
     fn a_write_needs_no_room_for_its_zeros() {
-        let mut writer = Writer { unwritten: 0..100, ..Writer::new(Cursor::new([9; 5])) };
+        let mut writer = Writer { unwritten: 0..100, ..Writer::new(Cursor::new([9; 5]), 0) };
         writer.write_all(&[1; 3]).unwrap();
         writer.write_all(&[2]).unwrap();
         assert_eq!(writer.file.into_inner(), [1, 1, 1, 2, 0]);
