@@ -80,22 +80,19 @@ impl Name {
             Stored::Long(bytes) => 32 + bytes.len(),
         }
     }
-
-    /// Returns the first bytes as one number. No name has a zero byte, so the numbers are in the order of the names.
-    fn start(&self) -> u128 {
-        let bytes = match &self.0 {
-            Stored::Short(bytes, _) => &bytes[..],
-            Stored::Long(bytes) => bytes,
-        };
-        bytes.first_chunk().map_or(0, |start| u128::from_be_bytes(*start))
-    }
 }
 
 /// Names are in the order of their bytes, as on the disk.
 impl Ord for Name {
     #[inline]
     fn cmp(&self, other: &Name) -> Ordering {
-        self.start().cmp(&other.start()).then_with(|| self.as_bytes().cmp(other.as_bytes()))
+        let (Stored::Short(one, _), Stored::Short(other, _)) = (&self.0, &other.0) else {
+            return self.as_bytes().cmp(other.as_bytes());
+        };
+        // No name has a zero byte, so the padding sorts first. The first word decides most comparisons.
+        let word = |bytes: &[u8], at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);
+        let by_word = |at| word(one, at).cmp(&word(other, at));
+        by_word(0).then_with(|| by_word(8)).then_with(|| by_word(SHORT_MAX - 8))
     }
 }
 
