@@ -62,7 +62,7 @@ struct Waiting {
 pub struct Client {
     machine: Mutex<MountMachine>,
     link: OnceLock<Arc<dyn Link>>,
-    calls: Mutex<BTreeMap<CallId, Waiting>>,
+    calls: Mutex<BTreeMap<CallId, Box<Waiting>>>,
     next_call: AtomicU64,
     /// The moment when the client was started. The machine's times count from it.
     started: Duration,
@@ -199,7 +199,7 @@ impl Client {
         self.lock().claim()
     }
 
-    fn calls(&self) -> MutexGuard<'_, BTreeMap<CallId, Waiting>> {
+    fn calls(&self) -> MutexGuard<'_, BTreeMap<CallId, Box<Waiting>>> {
         unpoisoned(self.calls.lock())
     }
 
@@ -237,7 +237,7 @@ impl Client {
         let span = tracing::debug_span!("call", id = id.0, what = call.name(), uid = who.uid);
         let (what, interruptible) = (call.name(), call.waits_for_others());
         let (began, transfers) = (Instant::now(), Vec::new());
-        let waiting = Waiting { who, done, what, span, began, wait: None, interruptible, transfers };
+        let waiting = Box::new(Waiting { who, done, what, span, began, wait: None, interruptible, transfers });
         {
             let mut calls = self.calls();
             if self.gave_up.load(Ordering::SeqCst) {
@@ -362,7 +362,7 @@ impl Client {
         match output {
             Output::Respond { call, outcome, valid } => {
                 let waiting = self.calls().remove(&call);
-                if let Some(Waiting { done, what, span, began, transfers, .. }) = waiting {
+                if let Some(Waiting { done, what, span, began, transfers, .. }) = waiting.map(|waiting| *waiting) {
                     if outcome.is_err() {
                         transfers.iter().for_each(AbortHandle::abort);
                     }

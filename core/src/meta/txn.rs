@@ -90,6 +90,9 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
         self.changes
     }
 
+    /// Returns the value under a key. Most callers name one kind of key, so inlining spares them the other kinds, and
+    /// several copies of a large value.
+    #[inline(always)]
     pub fn get(&self, key: &Key) -> Run<Option<Value>> {
         self.count(1);
         match self.changes.get(key) {

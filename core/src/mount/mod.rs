@@ -280,11 +280,11 @@ impl MountMachine {
         if self.misses_new_name(&cred, &call) {
             return self.respond(id, Err(Errno::ENOENT), Valid::default());
         }
-        self.run(id, Running::new(cred, thread, call, self.now));
+        self.run(id, Box::new(Running::new(cred, thread, call, self.now)));
     }
 
     /// Takes a program's call the general way.
-    fn run(&mut self, id: CallId, mut running: Running) {
+    fn run(&mut self, id: CallId, mut running: Box<Running>) {
         running.follows_loss = !self.delegations.losses.is_empty();
         self.calls.begin(id, running);
         self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));

@@ -318,6 +318,7 @@ impl Records {
 }
 
 impl Store for Records {
+    #[inline(always)]
     fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
         let known = match key {
             Key::Inode(ino) => self.usable(*ino).map(|object| Some(Value::Inode(object.inode.clone()))),

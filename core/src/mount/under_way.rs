@@ -27,7 +27,8 @@ pub(super) fn is_a_programs(id: CallId) -> bool {
 
 #[derive(Default)]
 pub(super) struct Calls {
-    running: BTreeMap<CallId, Running>,
+    /// Most calls end at once, and the map would copy each of them several times.
+    running: BTreeMap<CallId, Box<Running>>,
     /// The last call that a program made.
     last: CallId,
     /// The numbers of the mount's own calls, and of slices.
@@ -43,7 +44,7 @@ impl Calls {
         self.last = self.last.max(id);
     }
 
-    pub(super) fn begin(&mut self, id: CallId, running: Running) {
+    pub(super) fn begin(&mut self, id: CallId, running: Box<Running>) {
         self.running.insert(id, running);
     }
 
@@ -51,28 +52,28 @@ impl Calls {
     pub(super) fn begin_own(&mut self, call: Call, now: u64) -> CallId {
         let id = CallId(OWN_CALLS + self.own);
         self.own += 1;
-        self.begin(id, Running::new(Cred::ROOT, None, call, now));
+        self.begin(id, Box::new(Running::new(Cred::ROOT, None, call, now)));
         id
     }
 
-    pub(super) fn end(&mut self, id: CallId) -> Option<Running> {
+    pub(super) fn end(&mut self, id: CallId) -> Option<Box<Running>> {
         self.running.remove(&id)
     }
 
     pub(super) fn get(&self, id: CallId) -> Option<&Running> {
-        self.running.get(&id)
+        self.running.get(&id).map(Box::as_ref)
     }
 
     pub(super) fn get_mut(&mut self, id: CallId) -> Option<&mut Running> {
-        self.running.get_mut(&id)
+        self.running.get_mut(&id).map(Box::as_mut)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (CallId, &Running)> {
-        self.running.iter().map(|(id, running)| (*id, running))
+        self.running.iter().map(|(id, running)| (*id, &**running))
     }
 
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Running> {
-        self.running.values_mut()
+        self.running.values_mut().map(Box::as_mut)
     }
 
     pub(super) fn count(&self) -> usize {

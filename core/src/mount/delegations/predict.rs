@@ -122,7 +122,15 @@ struct State<'r> {
     open_orphan: Option<Ino>,
 }
 
+impl State<'_> {
+    /// Whether the nodes may free an object before this change arrives.
+    fn may_be_freed(&self, ino: Ino) -> bool {
+        self.open_orphan != Some(ino) && self.records.inode(ino).is_some_and(|inode| inode.nlink == 0)
+    }
+}
+
 impl Store for State<'_> {
+    #[inline(always)]
     fn get(&self, key: &Key) -> Result<Option<Value>, Fault> {
         match key {
             Key::Volume => {
@@ -133,14 +141,9 @@ impl Store for State<'_> {
             // An object with broken locks is not delegated, and the locks of a delegated one cannot be broken.
             Key::LocksBroken(..) => Ok(None),
             // The locks of an orphan are freed with it.
-            Key::Locks(ino) => self.get(&Key::Inode(*ino)).and_then(|_| self.records.get(key)),
+            Key::Inode(ino) | Key::Locks(ino) if self.may_be_freed(*ino) => Err(Fault::Key(key.clone())),
             Key::Inode(ino) if self.made == Some(*ino) => Ok(None),
-            Key::Inode(ino) if self.open_orphan == Some(*ino) => self.records.get(key),
-            key => match self.records.get(key)? {
-                // Any other orphan may be freed before the change arrives.
-                Some(Value::Inode(Inode { nlink: 0, .. })) => Err(Fault::Key(key.clone())),
-                value => Ok(value),
-            },
+            key => self.records.get(key),
         }
     }
 

@@ -88,7 +88,7 @@ impl Script {
         self.calls += 1;
         let id = CallId(self.calls);
         self.mount.calls.made(id);
-        self.mount.run(id, Running::new(USER, None, call, self.now));
+        self.mount.run(id, Box::new(Running::new(USER, None, call, self.now)));
         self.mount.send_journal();
         self.out.append(&mut self.mount.out);
     }
