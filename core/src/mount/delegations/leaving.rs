@@ -7,7 +7,7 @@ use crate::meta::{Inode, Op, Terms};
 use crate::mount::handles::Handles;
 use crate::mount::io::Durable;
 use crate::mount::records::Delegated;
-use crate::types::{Ino, Kind};
+use crate::types::{Cookie, Ino, Kind};
 use std::collections::BTreeSet;
 
 /// The time after which an unused object is returned: as a rule, if it is closed and has no name, and with the recall
@@ -164,11 +164,22 @@ impl Delegations {
         self.records.inode(ino).filter(|inode| inode.nlink > 0).map(|inode| inode.parent)
     }
 
+    /// Returns the delegated directories with a name of one of these files, if its parent does not have its only name.
+    fn linking_to(&self, inos: &[Ino]) -> Vec<Ino> {
+        let has_older_name =
+            |file: &Inode| file.kind != Kind::Directory && file.nlink > u32::from(file.place != Cookie::NONE);
+        let linked =
+            BTreeSet::from_iter(inos.iter().filter(|ino| self.records.inode(**ino).is_some_and(has_older_name)));
+        let links =
+            |dir: &Ino| !linked.is_empty() && self.records.entries_in(*dir).any(|entry| linked.contains(&entry.ino));
+        self.records.iter().map(|(dir, _)| dir).filter(links).collect()
+    }
+
     /// Drops everything that belonged to the session. Returns the objects that were delegated.
     pub(crate) fn end(&mut self, unsaved: &[Ino]) -> Vec<Ino> {
         // Programs also sync and publish whole trees.
         let mut lost = BTreeSet::new();
-        for mut ino in unsaved.iter().copied() {
+        for mut ino in unsaved.iter().copied().chain(self.linking_to(unsaved)) {
             while lost.insert(ino) {
                 ino = self.parent_of(ino).or(self.parents.get(&ino).copied()).unwrap_or(Ino::ROOT);
             }
@@ -185,11 +196,11 @@ impl Delegations {
 mod tests {
     use super::*;
     use crate::limits::DELEGATED_NAMES_MIN;
-    use crate::meta::ops::Rename;
+    use crate::meta::ops::{Link, Rename, Unlink};
     use crate::meta::testing::{World, name};
     use crate::meta::{Entry, Key, Store, Value};
     use crate::mount::delegations::Report;
-    use crate::types::{Cookie, Cred};
+    use crate::types::Cred;
 
     #[test]
     fn a_directory_in_use_is_returned_when_its_names_outgrow_their_room() {
@@ -235,6 +246,27 @@ mod tests {
         delegations.records.keep([(Key::Inode(file), Some(Value::Inode(orphan)))], 0);
         delegations.end(&[file]);
         assert_eq!([file, parent].map(|ino| delegations.losses.report(ino, Report::Sync, 0)), [true, false]);
+    }
+
+    #[test]
+    fn a_loss_is_reported_for_the_directory_of_an_older_name() {
+        for keeps_newer_name in [true, false] {
+            let (mut world, mut delegations) = (World::new(), Delegations::default());
+            let [stage, other, apart] =
+                ["stage", "other", "apart"].map(|dir| world.dir_of(&Cred::ROOT, Ino::ROOT, dir, 0o755));
+            let file = world.file("f");
+            let link = |dir| Op::from(Link { ino: file, dir, name: name("f") });
+            let unlink = |dir| Op::from(Unlink { dir, name: name("f") });
+            for op in [link(stage), unlink(Ino::ROOT), link(other)]
+                .into_iter()
+                .chain((!keeps_newer_name).then(|| unlink(other)))
+            {
+                world.run(&Cred::ROOT, op).unwrap();
+            }
+            delegations.records.keep(world.store.0.into_iter().map(|(key, value)| (key, Some(value))), 0);
+            delegations.end(&[file]);
+            assert_eq!([stage, apart].map(|dir| delegations.losses.report(dir, Report::Rename, 0)), [true, false]);
+        }
     }
 
     #[test]
