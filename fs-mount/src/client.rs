@@ -179,6 +179,7 @@ impl Client {
             subdirectories: valid.subdirectories,
             pages: valid.pages,
             has_moved: valid.has_moved,
+            removed: valid.removed,
         }
     }
 

@@ -278,6 +278,7 @@ impl MountMachine {
             return self.respond(id, Ok(written), Valid::default());
         }
         if self.misses_new_name(&cred, &call) {
+            self.kernel.misses(&call);
             return self.respond(id, Err(Errno::ENOENT), Valid::default());
         }
         self.run(id, Box::new(Running::new(cred, thread, call, self.now)));
@@ -286,6 +287,7 @@ impl MountMachine {
     /// Takes a program's call the general way.
     fn run(&mut self, id: CallId, mut running: Box<Running>) {
         running.follows_loss = !self.delegations.losses.is_empty();
+        running.victim = self.kernel.victim_of(&running.call);
         self.calls.begin(id, running);
         self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));
         self.go_on(id, |_| Next::Run);

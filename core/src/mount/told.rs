@@ -16,6 +16,8 @@ pub struct Valid {
     pub pages: Pages,
     /// For a lookup: whether the kernel may still have the directory in another place, because it is in use.
     pub has_moved: bool,
+    /// For `rmdir` and `rename`: the directory that the kernel takes for removed. That directory may live on.
+    pub removed: Option<Ino>,
 }
 
 /// Whether the kernel may keep bytes of a file.

@@ -56,7 +56,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         let is_squashed = self.caller.squashes_root();
         let who = if is_squashed { who(request) } else { who(request).as_kernel() };
         let (root, moves, call) = (self.root, self.moves.clone(), ask(lookup.clone()));
-        let by_name = matches!(lookup.name, LookupName::Name(_));
+        let (by_name, inodes) = (matches!(lookup.name, LookupName::Name(_)), self.inodes.clone());
         let done = move |result, kept: Kept| {
             if kept.has_moved
                 && !is_squashed
@@ -65,19 +65,21 @@ impl<C: Caller> Filesystem for Adapter<C> {
                 moves.note(who, lookup, directory.ino);
             }
             match root.instead_of(by_name, &result) {
-                Some(other) => answer::found(reply, other, Kept::default()),
-                None => answer::found(reply, result, kept),
+                Some(other) => answer::found(reply, other, Kept::default(), &inodes.generations),
+                None => answer::found(reply, result, kept, &inodes.generations),
             }
         };
         self.call(who, call, Box::new(done));
     }
 
-    /// Goes on polling, because this request comes right after each removal.
-    fn forget(&self, _request: &Request, _number: INodeNo, _lookups: u64) {
+    /// Notes that an inode is gone. The thread goes on polling, because this request comes right after each removal.
+    fn forget(&self, _request: &Request, number: INodeNo, _lookups: u64) {
+        self.inodes.generations.forgotten([number]);
         self.polling.await_request();
     }
 
-    fn batch_forget(&self, _request: &Request, _objects: &[Forget]) {
+    fn batch_forget(&self, _request: &Request, objects: &[Forget]) {
+        self.inodes.generations.forgotten(objects.iter().map(Forget::ino));
         self.polling.await_request();
     }
 
@@ -162,7 +164,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let call = file_name(name).map(|name| change(Rmdir { dir: self.root.ino(parent), name }));
-        self.carry(request, call, reply, answer::empty);
+        self.carry_removal(request, call, reply);
     }
 
     fn symlink(
@@ -192,7 +194,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         reply: ReplyEmpty,
     ) {
         let call = rename(self.root.ino(parent), name, self.root.ino(new_parent), new_name, flags.bits());
-        self.carry(request, call, reply, answer::empty);
+        self.carry_removal(request, call, reply);
     }
 
     fn link(&self, request: &Request, number: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
@@ -365,12 +367,12 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn readdir(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: u64, reply: ReplyDirectory) {
-        let (call, done) = listing::fill(self.root, number, offset, self.capacity.clone(), reply);
+        let (call, done) = listing::fill(self.root, number, offset, self.capacity.clone(), self.inodes.clone(), reply);
         self.call(who(request), call, done);
     }
 
     fn readdirplus(&self, request: &Request, number: INodeNo, _fh: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        let (call, done) = listing::fill(self.root, number, offset, self.capacity.clone(), reply);
+        let (call, done) = listing::fill(self.root, number, offset, self.capacity.clone(), self.inodes.clone(), reply);
         self.call(who(request), call, done);
     }
 

@@ -1,6 +1,7 @@
 //! Turns a [`Done`] into the reply that the kernel waits for.
 
-use super::convert::{GENERATION, KEPT, errno, file_attr, no_object};
+use super::convert::{KEPT, errno, file_attr, no_object};
+use super::generations::{FIRST, Generations};
 use super::kernel::Kept;
 use crate::clock;
 use baton_core::limits::NAME_MAX;
@@ -93,11 +94,11 @@ pub(super) fn unexpected(reply: impl Refuse, done: &Done) {
     reply.refuse(Errno::EIO);
 }
 
-/// Replies with the object that a name stands for.
+/// Replies with the object that a new name stands for.
 pub(super) fn entry(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept) {
     match result {
         Ok(Done::Answer(Answer::Attr(attr))) => {
-            reply.entry_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), GENERATION);
+            reply.entry_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), FIRST);
         }
         Ok(other) => unexpected(reply, &other),
         Err(why) => reply.refuse(why),
@@ -106,11 +107,14 @@ pub(super) fn entry(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept) 
 
 /// Replies with the object that a name stands for, or that the name does not exist. Both replies say how long the
 /// kernel may cache them.
-pub(super) fn found(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept) {
+pub(super) fn found(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept, generations: &Generations) {
     let time = left(kept.entry);
     match result {
+        Ok(Done::Answer(Answer::Attr(attr))) => {
+            reply.entry_with_ttls(&left(kept.attr), &time, &file_attr(&attr), generations.to_show(&attr));
+        }
         // A reply without an object says that the name does not exist.
-        Err(Errno::ENOENT) if !time.is_zero() => reply.entry_with_ttls(&KEPT, &time, &no_object(), GENERATION),
+        Err(Errno::ENOENT) if !time.is_zero() => reply.entry_with_ttls(&KEPT, &time, &no_object(), FIRST),
         result => entry(reply, result, kept),
     }
 }
@@ -139,6 +143,15 @@ pub(super) fn attr(reply: ReplyAttr, done: Done) {
 /// Replies that the call succeeded. The kernel needs nothing else from the answer.
 pub(super) fn empty(reply: ReplyEmpty, _done: Done) {
     reply.ok();
+}
+
+/// Replies to a call that may have removed a directory.
+pub(super) fn removed(reply: ReplyEmpty, result: Result<Done, Errno>, kept: Kept, generations: &Generations) {
+    kept.removed.into_iter().for_each(|dir| generations.removed(dir));
+    match result {
+        Ok(_) => reply.ok(),
+        Err(why) => reply.refuse(why),
+    }
 }
 
 pub(super) fn target(reply: ReplyData, done: Done) {
@@ -170,7 +183,7 @@ pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, kept: Kep
     match result {
         Ok(Done::Opened { handle, attr }) => {
             let (handle, flags) = (writing.handle(handle), writing.flags(Pages::No));
-            reply.created_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), GENERATION, handle, flags);
+            reply.created_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), FIRST, handle, flags);
         }
         Ok(other) => unexpected(reply, &other),
         Err(Errno::ELOOP | Errno::ENXIO) => reply.refuse(Errno::ESTALE),

@@ -2,7 +2,7 @@
 
 use baton_core::meta::ops::{FallocateHow, RenameHow, SeekFor, SetTime, XattrHow};
 use baton_core::types::{Attr, Errno, Kind, Name, Stamp, XattrName};
-use fuser::{FallocateFlags, FileAttr, FileType, Generation, INodeNo, LockType, TimeOrNow, Whence, XattrFlags};
+use fuser::{FallocateFlags, FileAttr, FileType, INodeNo, LockType, TimeOrNow, Whence, XattrFlags};
 use rustix::fs::{OFlags, RenameFlags};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -11,9 +11,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// The time for which the kernel may cache an answer if the mount has no copy. This is zero, because nothing would tell
 /// the kernel when another mount changes the object.
 pub(super) const KEPT: Duration = Duration::ZERO;
-
-/// Inode numbers are never used twice, so there is one generation.
-pub(super) const GENERATION: Generation = Generation(0);
 
 /// The preferred I/O size that `stat` reports. stdio and cp take their buffer sizes from this value, and every write(2)
 /// is one call here: 4 KiB would cost 32 times as many calls.

@@ -1,6 +1,6 @@
 //! The way of a call from the [`Adapter`] to its [`Caller`], and of the outcome back to the kernel.
 
-use super::answer::Refuse;
+use super::answer::{self, Refuse};
 use super::calls::who;
 use super::group_commit::GroupCommit;
 use super::inode::Inodes;
@@ -13,7 +13,7 @@ use super::sizes::{Sizes, Use};
 use super::{Caller, Kept, MountOptions, OnDone, Root, Who};
 use baton_core::mount::{Call, Done};
 use baton_core::types::Errno;
-use fuser::Request;
+use fuser::{ReplyEmpty, Request};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -105,6 +105,13 @@ impl<C: Caller> Adapter<C> {
             Ok(done) => finish(reply, done),
             Err(errno) => reply.refuse(errno),
         });
+    }
+
+    /// Runs a call that may remove a directory.
+    pub(super) fn carry_removal(&self, request: &Request, call: Result<Call, Errno>, reply: ReplyEmpty) {
+        let inodes = self.inodes.clone();
+        let finish = move |reply, result, kept| answer::removed(reply, result, kept, &inodes.generations);
+        self.carry_kept(request, call, reply, finish);
     }
 
     /// Waits until there is room for `bytes`, and only then builds the call and runs it. The room stays taken until the

@@ -2,11 +2,11 @@
 //! its kernel has, and makes the kernel ask again.
 
 use super::Root;
-use super::convert::GENERATION;
+use super::generations::Generations;
 use super::procfs::leads_to;
 use crate::poison::unpoisoned;
 use baton_core::types::{Attr, Ino};
-use fuser::INodeNo;
+use fuser::{Generation, INodeNo};
 use nix::libc;
 use rustix::fs::{AtFlags, Mode, OFlags, StatxFlags, open, statx};
 use rustix::thread::{CapabilitySet, capabilities};
@@ -24,6 +24,7 @@ pub(super) const STAT_THREAD: &str = "baton-stat";
 pub(super) struct Inodes {
     root: Root,
     can_open: bool,
+    pub(super) generations: Generations,
     /// The mount point, and the device as `major:minor`.
     place: OnceLock<(PathBuf, String)>,
     /// The threads in which the mount asks itself.
@@ -55,7 +56,8 @@ impl From<&Attr> for Attributes {
 impl Inodes {
     pub(super) fn new(root: Root) -> Inodes {
         let can_open = capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::DAC_READ_SEARCH));
-        Inodes { root, can_open, place: OnceLock::new(), threads: Mutex::default(), in_use: Arc::default() }
+        let (generations, place, threads, in_use) = Default::default();
+        Inodes { root, can_open, generations, place, threads, in_use }
     }
 
     pub(super) fn set_place(&self, mount_point: PathBuf, device: String) {
@@ -87,7 +89,8 @@ impl Inodes {
         if !self.stands_for(&top, self.root.0) && !self.stands_for(&top, Ino::ROOT) {
             return Err(io::Error::other("the mount is no longer at its mount point"));
         }
-        Ok(self.inode(open_by_handle(&top, self.root.number(ino))?))
+        let number = self.root.number(ino);
+        Ok(self.inode(open_by_handle(&top, number, self.generations.of(number))?))
     }
 
     /// Starts a thread in which the mount asks itself.
@@ -155,10 +158,10 @@ pub(super) fn this_thread() -> u32 {
 /// Opens an object of the FUSE mount that has this folder. The handle's format is fixed, because NFS clients keep
 /// handles across a server's upgrade.
 #[expect(unsafe_code, reason = "neither rustix nor nix has this call")]
-fn open_by_handle(folder: &OwnedFd, INodeNo(number): INodeNo) -> io::Result<OwnedFd> {
+fn open_by_handle(folder: &OwnedFd, INodeNo(number): INodeNo, generation: Generation) -> io::Result<OwnedFd> {
     const FILEID_INO64_GEN: u32 = 0x81;
     const BYTES: u32 = 12;
-    let mut handle = [BYTES, FILEID_INO64_GEN, (number >> 32) as u32, number as u32, GENERATION.0 as u32];
+    let mut handle = [BYTES, FILEID_INO64_GEN, (number >> 32) as u32, number as u32, generation.0 as u32];
     let flags = libc::O_PATH | libc::O_CLOEXEC;
     // SAFETY: the array is a `struct file_handle` with as many bytes as it declares.
     match unsafe { libc::open_by_handle_at(folder.as_raw_fd(), handle.as_mut_ptr().cast(), flags) } {

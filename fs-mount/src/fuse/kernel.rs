@@ -36,6 +36,7 @@ pub struct Kept {
     pub subdirectories: bool,
     pub pages: Pages,
     pub has_moved: bool,
+    pub removed: Option<Ino>,
 }
 
 /// The mount that sends notices to its kernel.

@@ -4,7 +4,9 @@
 //! whatever was created or removed since. `.` and `..` are not stored; their cookies are 1 and 2 here.
 
 use super::answer::{Refuse, left, unexpected};
-use super::convert::{GENERATION, KEPT, file_attr, file_type};
+use super::convert::{KEPT, file_attr, file_type};
+use super::generations::{FIRST, Generations};
+use super::inode::Inodes;
 use super::{Kept, OnDone, Root};
 use baton_core::limits::LISTING_MAX;
 use baton_core::meta::ops::ReadDir;
@@ -29,7 +31,7 @@ pub(super) trait Page: Refuse {
     /// The most entries that fit, roughly: the C library reads 32 KiB at once.
     const ROOM: u32;
     /// Adds an entry, which the kernel may keep for this long. Returns true if the reply was full.
-    fn is_full_for(&mut self, entry: &DirEntry, kept: Duration) -> Result<bool, Errno>;
+    fn is_full_for(&mut self, entry: &DirEntry, kept: Duration, generations: &Generations) -> Result<bool, Errno>;
     fn send(self);
 }
 
@@ -37,7 +39,7 @@ impl Page for ReplyDirectory {
     const ATTRS: bool = false;
     const ROOM: u32 = LISTING_MAX as u32;
 
-    fn is_full_for(&mut self, entry: &DirEntry, _kept: Duration) -> Result<bool, Errno> {
+    fn is_full_for(&mut self, entry: &DirEntry, _kept: Duration, _generations: &Generations) -> Result<bool, Errno> {
         let name = OsStr::from_bytes(entry.name.as_bytes());
         Ok(self.add(INodeNo(entry.ino.0), entry.cookie.0, file_type(entry.kind), name))
     }
@@ -51,10 +53,10 @@ impl Page for ReplyDirectoryPlus {
     const ATTRS: bool = true;
     const ROOM: u32 = 192;
 
-    fn is_full_for(&mut self, entry: &DirEntry, kept: Duration) -> Result<bool, Errno> {
+    fn is_full_for(&mut self, entry: &DirEntry, kept: Duration, generations: &Generations) -> Result<bool, Errno> {
         let attr = entry.attr.as_ref().ok_or(Errno::EIO)?;
         let name = OsStr::from_bytes(entry.name.as_bytes());
-        Ok(self.add(entry.cookie.0, name, &kept, &file_attr(attr), GENERATION))
+        Ok(self.add(entry.cookie.0, name, &kept, &file_attr(attr), generations.to_show(attr)))
     }
 
     fn send(self) {
@@ -86,7 +88,7 @@ impl Dots for ReplyDirectory {
 impl Dots for ReplyDirectoryPlus {
     fn add_dots(&mut self, dir: Ino, after: u64) {
         for (cookie, name, ino) in dots(dir, after) {
-            self.add(cookie, name, &KEPT, &file_attr(&some_directory(ino)), GENERATION);
+            self.add(cookie, name, &KEPT, &file_attr(&some_directory(ino)), FIRST);
         }
     }
 }
@@ -147,6 +149,7 @@ pub(super) fn fill<P: Page + Dots>(
     number: INodeNo,
     offset: u64,
     capacity: Capacity,
+    inodes: Arc<Inodes>,
     mut page: P,
 ) -> (Call, OnDone) {
     let dir = root.ino(number);
@@ -154,13 +157,15 @@ pub(super) fn fill<P: Page + Dots>(
     let after = if offset < Cookie::FIRST.0 { Cookie(0) } else { Cookie(offset) };
     let query = Query::ReadDir(ReadDir { ino: dir, after, max: P::ROOM.min(capacity.get()), attrs: P::ATTRS });
     let done = move |result, kept| match result {
-        Ok(Done::Answer(Answer::Listing { entries, .. })) => match add_all(&mut page, &entries, kept, root) {
-            Ok(taken) => {
-                capacity.note(taken as u32, entries.len() as u32);
-                page.send();
+        Ok(Done::Answer(Answer::Listing { entries, .. })) => {
+            match add_all(&mut page, &entries, kept, root, &inodes.generations) {
+                Ok(taken) => {
+                    capacity.note(taken as u32, entries.len() as u32);
+                    page.send();
+                }
+                Err(errno) => page.refuse(errno),
             }
-            Err(errno) => page.refuse(errno),
-        },
+        }
         Ok(other) => unexpected(page, &other),
         Err(errno) => page.refuse(errno),
     };
@@ -168,12 +173,18 @@ pub(super) fn fill<P: Page + Dots>(
 }
 
 /// Adds entries until the page is full, and returns their number.
-fn add_all(page: &mut impl Page, entries: &[DirEntry], kept: Kept, root: Root) -> Result<usize, Errno> {
+fn add_all(
+    page: &mut impl Page,
+    entries: &[DirEntry],
+    kept: Kept,
+    root: Root,
+    generations: &Generations,
+) -> Result<usize, Errno> {
     let time = left(kept.entry);
     for (taken, entry) in entries.iter().enumerate() {
         // Only a lookup translates the number of the mount's top folder.
         let is_kept = entry.kind != Kind::Directory || kept.subdirectories && entry.ino != root.0;
-        if page.is_full_for(entry, if is_kept { time } else { KEPT })? {
+        if page.is_full_for(entry, if is_kept { time } else { KEPT }, generations)? {
             return Ok(taken);
         }
     }

@@ -22,7 +22,7 @@
 //!   attributes whose update it has dropped ([`refresh`]). A query waits while the kernel [`moves`] a directory.
 //! * The kernel checks permissions (`default_permissions`) by the attributes in its cache. The operation checks
 //!   permissions again, for the user whom the call names.
-//! * Inode numbers are never used twice, so the generation is always 0 and `forget` has nothing to do.
+//! * Inode numbers are never used twice, so only a directory that the kernel takes for dead needs new [`generations`].
 
 mod abort;
 mod adapter;
@@ -33,6 +33,7 @@ mod convert;
 mod dispatch;
 mod error;
 mod features;
+mod generations;
 mod group_commit;
 mod helper;
 mod hold;

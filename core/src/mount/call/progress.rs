@@ -48,6 +48,8 @@ pub(crate) struct Running {
     pub(crate) sought_delegation: bool,
     /// Whether any report of a loss was due when the call began. Some stay due for ever, which costs each rename a lookup.
     pub(crate) follows_loss: bool,
+    /// The directory that the kernel means to remove or to replace with this call.
+    pub(crate) victim: Option<Ino>,
     /// The slice being stored.
     slice: Option<SliceId>,
     /// The slices of the last layout in which one was damaged.
@@ -86,6 +88,7 @@ impl Running {
             sought_target: false,
             sought_delegation: false,
             follows_loss: false,
+            victim: None,
             slice: None,
             damaged: Vec::new(),
             lost_at: None,

@@ -29,6 +29,16 @@ impl Kernel {
         }
     }
 
+    /// Returns the directory that the kernel means to remove or to replace with a call that is just beginning.
+    pub(crate) fn victim_of(&self, call: &Call) -> Option<Ino> {
+        self.locations.victim_of(call)
+    }
+
+    /// Notes that a call ends with ENOENT.
+    pub(crate) fn misses(&mut self, call: &Call) {
+        self.locations.misses(call);
+    }
+
     /// Whether a call that is about to end has to wait until the kernel has forgotten the old place of a directory,
     /// or the old pages of a file.
     pub(crate) fn hold_back(&mut self, id: CallId, running: &mut Running, end: &End, now: u64) -> bool {
@@ -59,6 +69,8 @@ impl Kernel {
             if let Some(new) = done.attr().filter(|found| is_new_shared_directory(found, mount)) {
                 self.disputes.extend_to(new.ino);
             }
+        } else if let Err(Errno::ENOENT) = outcome {
+            self.misses(&running.call);
         }
         let has_other_owner = outcome.as_ref().is_ok_and(|end| self.show_owners(end, running, mount));
         if let Some(dir) = new_parent {
@@ -73,7 +85,7 @@ impl Kernel {
         if let (Ok(End::Done(Done::Answer(answer))), 1..) = (outcome, valid.attr) {
             self.show_directories(answer, running);
         }
-        valid
+        Valid { removed: running.victim.filter(|_| outcome.is_ok()), ..valid }
     }
 
     /// Notes the directories whose attributes are on their way to the calling thread.

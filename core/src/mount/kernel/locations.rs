@@ -23,6 +23,9 @@
 //! A directory that is in use stays under its old parent, even without a name. So each answer says whether its
 //! directory has moved, and the mount's shell then helps the kernel between the two tries.
 //!
+//! The places also tell which directory the kernel takes for dead after an `rmdir`, or a `rename` over it. The request
+//! has only names, and another mount may have moved that directory away.
+//!
 //! If a lookup fails because nobody can be asked, and not because the name is gone, a directory in its known place is
 //! shown as it was known last, to be asked for again at once. Otherwise the kernel would take the directory for gone,
 //! and with it whatever is mounted below.
@@ -32,7 +35,7 @@
 //!   [`kernel`](super));
 //! * an answer that was held back lets the kernel keep nothing: a copy may have been asked back meanwhile.
 
-use crate::meta::ops::{Lookup, LookupName, Mkdir, RenameHow, Rmdir};
+use crate::meta::ops::{Lookup, LookupName, Mkdir, Rename, RenameHow, Rmdir};
 use crate::meta::{Answer, Op, Query};
 use crate::mount::call::{Call, CallId, Done, Running};
 use crate::mount::io::Output;
@@ -166,6 +169,26 @@ impl Locations {
         let Call::Ask(Query::Lookup(Lookup { dir, name: LookupName::Name(_) })) = running.call else { return None };
         let was_displaced = self.displaced.get(&done.attr()?.ino).is_some_and(|parent| *parent != dir);
         (running.placed || was_displaced).then_some(dir)
+    }
+
+    /// Returns the directory that the kernel has under the name that a call removes or replaces. Only a directory can
+    /// replace another one.
+    pub(super) fn victim_of(&self, call: &Call) -> Option<Ino> {
+        let at = |dir: &Ino, name: &Name| self.at.get(&(*dir, name.clone())).copied();
+        match call {
+            Call::Do(Op::Rmdir(Rmdir { dir, name })) => at(dir, name),
+            Call::Do(Op::Rename(Rename { dir, name, new_dir, new_name, how: RenameHow::Replace })) => {
+                at(new_dir, new_name).filter(|victim| at(dir, name).is_some_and(|moved| moved != *victim))
+            }
+            _ => None,
+        }
+    }
+
+    /// Notes that a call has found no such name. After a lookup, the kernel drops the name.
+    pub(super) fn misses(&mut self, call: &Call) {
+        if let Call::Ask(Query::Lookup(Lookup { dir, name: LookupName::Name(name) })) = call {
+            self.displace(&(*dir, name.clone()));
+        }
     }
 
     /// Notes what the kernel learns from the good end of a call.

@@ -2,7 +2,7 @@
 
 use super::copies::name;
 use super::*;
-use crate::meta::ops::{Lookup, LookupName, Mkdir, Rename, RenameHow};
+use crate::meta::ops::{Lookup, LookupName, Mkdir, Rename, RenameHow, Rmdir};
 
 const X: Ino = Ino(2);
 const Y: Ino = Ino(3);
@@ -167,5 +167,58 @@ fn only_the_first_answer_says_that_a_directory_has_moved() {
             assert_eq!(s.out.iter().any(|output| matches!(output, Output::ForgetAtOnce(Y))), has_moved);
             assert_eq!(s.valid().unwrap().has_moved, has_moved);
         }
+    }
+}
+
+fn replacing(how: RenameHow) -> Call {
+    Call::Do(Rename { dir: X, name: name("b"), new_dir: X, new_name: name("a"), how }.into())
+}
+
+impl Script {
+    /// A mount whose kernel has another directory at `x/b` too. That has taken the first command.
+    fn with_x_a_and_b() -> Script {
+        let mut s = Script::with_x_a();
+        s.call(made(X));
+        s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Attr(Attr { ino: Ino(8), ..directory() })))]));
+        s
+    }
+
+    fn misses_x_a(&mut self) {
+        self.out.clear();
+        self.call(look(X));
+        let asked = self.told().into_iter().find_map(|m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None });
+        let reply = Reply::Failed(Errno::ENOENT);
+        self.says(ToMount::Answer { id: asked.expect("a question"), reply, facts: Vec::new() });
+    }
+
+    /// Returns the directory that the kernel takes for removed after this reply to the second command.
+    fn removed_by(&mut self, reply: Reply) -> Option<Ino> {
+        self.out.clear();
+        self.says(ToMount::Replies(vec![(2, reply)]));
+        self.valid().expect("the call ends").removed
+    }
+}
+
+#[test]
+fn a_successful_removal_names_the_directory_that_the_kernel_had_there_when_it_began() {
+    for call in [Call::Do(Rmdir { dir: X, name: name("a") }.into()), replacing(RenameHow::Replace)] {
+        for (reply, removed) in [(Reply::Done(Answer::Done), Some(Ino(7))), (Reply::Failed(Errno::ENOTEMPTY), None)] {
+            let mut s = Script::with_x_a_and_b();
+            s.call(call.clone());
+            s.misses_x_a();
+            assert_eq!(s.removed_by(reply), removed);
+        }
+    }
+}
+
+#[test]
+fn neither_an_exchange_nor_a_rename_to_a_name_that_the_kernel_has_missed_removes_a_directory() {
+    for (how, has_missed) in [(RenameHow::Exchange, false), (RenameHow::Replace, true)] {
+        let mut s = Script::with_x_a_and_b();
+        if has_missed {
+            s.misses_x_a();
+        }
+        s.call(replacing(how));
+        assert_eq!(s.removed_by(Reply::Done(Answer::Done)), None);
     }
 }

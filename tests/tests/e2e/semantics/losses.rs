@@ -217,6 +217,39 @@ fn a_rename_that_waits_through_a_loss_replaces_no_good_file() {
 }
 
 #[test]
+fn a_directory_in_use_is_usable_again_after_its_removal_was_lost() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut rounds = 0..;
+    let (dir, _in_use) = eventually("a removal returns while all nodes are stopped", PATIENCE, || {
+        let top = rounds.next()?.to_string();
+        let dir = format!("{top}/dir");
+        fs::create_dir_all(a.path(&dir)).unwrap();
+        let in_use = File::open(a.path(&dir)).unwrap();
+        let mut file = held_file(&cluster, &a, &format!("{top}/file"), OFlags::empty());
+        signal_all(&mut cluster, Signal::STOP);
+        let (path, (tell, told)) = (a.path(&dir), std::sync::mpsc::channel());
+        // The removal stays in the journal, after the long write.
+        std::thread::spawn(move || tell.send(file.write_all(&[b'x'; 100_000]).and_then(|()| fs::remove_dir(path))));
+        if let Ok(removed) = told.recv_timeout(Duration::from_millis(500)) {
+            removed.unwrap();
+            read_past_frozen_holder(&mut cluster, &mut a, &b.path(&top).join("file"));
+            return Some((dir, in_use));
+        }
+        signal_all(&mut cluster, Signal::CONT);
+        told.recv().unwrap().unwrap();
+        None
+    });
+    fs::write(b.path(&dir).join("theirs"), "").unwrap();
+    eventually("the mount has a new session", PATIENCE, || fs::metadata(a.path(&dir)).ok());
+    assert_eq!(sh(&a.path(&dir), "mkdir own; ls"), "own\ntheirs\n");
+}
+
+#[test]
 fn a_frozen_holder_keeps_its_locks_and_the_changes_that_nobody_waits_for() {
     if ran_alone() {
         return;

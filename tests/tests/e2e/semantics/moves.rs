@@ -1,16 +1,17 @@
 //! Programs find and keep their directories and files when another mount moves them.
 
-use super::ahead::mount;
-use super::caches::{get_to_know, two};
+use super::ahead::{PATIENCE, mount};
+use super::caches::{get_to_know, names, two};
 use baton_tests::harness::load::beside;
-use baton_tests::harness::{Cluster, folder, is_root, number_from_env, sh, sized, skip};
-use rustix::fs::{Mode, OFlags, renameat};
+use baton_tests::harness::{Cluster, Delay, Mount, eventually, folder, is_root, number_from_env, sh, sized, skip};
+use rustix::fs::{AtFlags, Mode, OFlags, renameat, statat};
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 /// Renames a directory into the place of one that another mount moved out of the same parent. The program has the old
 /// parent locked, so the kernel may not forget the old place in time. Unless root's mount helps, the program then gets
@@ -121,6 +122,48 @@ fn a_directory_in_use_is_moved_on_while_its_new_parent_is_listed() {
             renameat(&y, &name, &z, &name).expect(&name);
         }
     });
+}
+
+/// The kernel has looked up the directory that a `rename` replaces, and marks that one as dead afterwards.
+#[test]
+fn a_directory_that_is_moved_away_just_before_it_is_replaced_keeps_its_files() {
+    let cluster = Cluster::start();
+    // The recall of the name is still on its way when this mount renames.
+    let far = Delay::to(cluster.address(cluster.leader()), Duration::from_millis(20)).address();
+    let (a, b) = (Mount::start_with(&far, &["-o", "stay,durable=op"]), mount(&cluster.addresses(), "op"));
+    for is_listed_first in [false, true] {
+        let mut rounds = 0..;
+        let (top, _in_use) = eventually("the kernel takes the directory for dead", PATIENCE, || {
+            let top = format!("{is_listed_first}-{}", rounds.next()?);
+            sh(b.dir(), &format!("mkdir {top}; cd {top}; mkdir current next; echo kept > current/f"));
+            let (here, there) = (a.path(&top), b.path(&top));
+            let in_use = File::open(here.join("current")).unwrap();
+            fs::metadata(here.join("next")).unwrap();
+            std::thread::scope(|scope| {
+                scope.spawn(|| fs::rename(there.join("current"), there.join("old")).unwrap());
+                std::thread::sleep(Duration::from_millis(5));
+                fs::rename(here.join("next"), here.join("current"))
+            })
+            .ok()?;
+            statat(&in_use, "f", AtFlags::empty()).is_err().then_some((here, in_use))
+        });
+        if is_listed_first {
+            assert_eq!(names(&top).len(), 2);
+        }
+        assert_eq!(sh(&top, "mkdir old/sub; ls old; cat old/f"), "f\nsub\nkept\n");
+    }
+}
+
+#[test]
+fn a_directory_in_use_stays_usable_when_its_old_name_is_taken_again() {
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    sh(a.dir(), "mkdir -p d/current d/next; touch d/current/f");
+    let in_use = File::open(a.path("d/current")).unwrap();
+    sh(b.dir(), "mv d/current d/old");
+    fs::rename(a.path("d/next"), a.path("d/current")).unwrap();
+    assert_eq!(sh(a.dir(), "ls d/old"), "f\n");
+    statat(&in_use, "f", AtFlags::empty()).unwrap();
 }
 
 /// A program asks for the path of its working directory or of its open files, and some programs die if the kernel says that these
