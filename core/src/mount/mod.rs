@@ -365,7 +365,7 @@ impl MountMachine {
         self.note_lost_pages(&running.call, &outcome);
         let valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
         if outcome.is_ok() && valid.pages != Pages::Known {
-            self.guess_after(&running.call, &running.cred);
+            self.guess_after(&running);
         }
         // The mount's own calls rest on what has ended, and the program may make its next call once it has the answer.
         let own = self.locks.ended(id, &running.call, outcome.as_ref().err(), &self.calls);

@@ -9,10 +9,10 @@ use super::call::{Call, CallId, Want};
 use super::kernel::Kernel;
 use super::session::Question;
 use super::under_way::{LOADING, NOBODY, READ_AHEAD, RENEWAL};
-use crate::meta::ops::{Lookup, LookupName};
+use crate::meta::ops::{GetAttr, Lookup, LookupName};
 use crate::meta::{Answer, Fact, Key, Query, Record, Value};
 use crate::session::Reply;
-use crate::types::{Cred, Ino, Kind, Name, Object};
+use crate::types::{Cred, Ino, Kind, Name, Object, Version};
 
 impl MountMachine {
     /// Whether a call is a lookup that fails at once, because a delegated directory lacks its name. Such a name is
@@ -151,6 +151,19 @@ impl MountMachine {
         self.ask_ahead();
     }
 
+    /// Asks for the copy of a file's inode, if that is missing and the file's layouts keep showing this version.
+    fn fetch_copy_for_reader(&mut self, ino: Ino, content: Version) {
+        let query = GetAttr { ino }.into();
+        if self.copies.caching.guesses
+            && self.delegations.known_inode(ino, &self.copies).is_none()
+            && self.read_ahead.uncopied.asks_for_copy(ino, content)
+            && self.copies.want(&query, false, self.now)
+        {
+            self.renew_lease();
+            self.guess([query]);
+        }
+    }
+
     fn holds_subject_of(&self, query: &Query) -> bool {
         query.subject().is_some_and(|ino| self.delegations.records.holds(ino))
     }
@@ -181,8 +194,11 @@ impl MountMachine {
             self.delegations.page_came(reply, now);
             return self.wake();
         }
-        if let Reply::Done(Answer::Layout(layout)) = &reply {
+        if let (Query::ReadLayout(read), Reply::Done(Answer::Layout(layout))) = (query, &reply) {
             self.read_ahead.saw(layout, &self.copies, now);
+            if !asked.keep {
+                self.fetch_copy_for_reader(read.ino, layout.content);
+            }
         }
         if let (READ_AHEAD, Query::ReadLayout(guess)) = (call, query) {
             return self.layout_came(guess, reply);

@@ -6,7 +6,8 @@
 //! * **It opens short files that were made together** (`grep -r`, `cp -r`, a build). The known files with the next
 //!   inode numbers are asked for too.
 //! * **It reads a file in order.** The mount stays as far ahead as the program has come, up to [`AHEAD_MAX`]. Many
-//!   such readers share the room.
+//!   such readers share the room. Short reads also get the window in which they have begun. After a pause of all readers, the runs
+//!   begin anew, because the shell has dropped the bytes that nobody read.
 //! * **It reads longer files that were made together**, each to its end: see [`whole_files`].
 //! * **It jumps around in a file that does not change** (a table of a database). If the file is small enough to keep, the
 //!   mount fetches the whole windows around some of the reads.
@@ -15,11 +16,13 @@
 //! from the names beside a file, the files with the next names take the place of those with the next numbers.
 //!
 //! The inputs are opens and reads, and the outputs are questions for layouts. The answers go into [`Layouts`], and the
-//! shell fetches their slices. These questions bring no copies, so a wrong guess causes no recall.
+//! shell fetches their slices. These questions bring no copies, so a wrong guess causes no recall. Only a steady reader of
+//! an [`uncopied`] file asks for one.
 //!
 //! Invariant: at most [`UNDER_WAY_MAX`] guesses are unanswered, with at most [`SHORT_BYTES_MAX`] of short files.
 
 mod files;
+mod uncopied;
 mod whole_files;
 
 pub(super) use files::Files;
@@ -33,6 +36,7 @@ use crate::meta::{Inode, Layout};
 use crate::types::{Ino, Kind, Version};
 use files::Neighbour;
 use std::collections::{BTreeMap, VecDeque};
+use uncopied::Uncopied;
 use whole_files::WholeFiles;
 
 const UNDER_WAY_MAX: usize = 64;
@@ -48,6 +52,9 @@ const NEIGHBOURS: usize = 2;
 const NAMES_NEARBY: usize = 4;
 /// The most bytes ahead of one reader: the flow-control window of a connection.
 const AHEAD_MAX: u64 = 8 * WINDOW;
+/// A run gets its first window after this many bytes, if its reads are short and as many bytes are left there.
+const STEADY: u64 = 64 << 10;
+const SHORT_READ_MAX: u32 = 16 << 10;
 /// The distance in inode numbers up to which a longer file counts as a neighbour.
 const REACH: u64 = 256;
 /// The bytes for which a reader gets no guesses, after a layout has brought much data itself.
@@ -70,6 +77,7 @@ const READERS_MAX: usize = 256;
 #[derive(Default)]
 pub(super) struct ReadAhead {
     pub(super) layouts: Layouts,
+    pub(super) uncopied: Uncopied,
     /// The short files that were opened last, and when.
     opened: VecDeque<(Ino, u64)>,
     /// The bytes that the last guessed layouts have brought themselves.
@@ -89,6 +97,15 @@ struct Reader {
     asked: u64,
     /// The time of the last read.
     read_at: u64,
+}
+
+impl Reader {
+    /// Whether this read shows that the rest of the run's first window would take many more short ones.
+    fn needs_first_window(&self, read: &ReadLayout, size: u64) -> bool {
+        let (steady_at, end) = (self.began + STEADY, read.offset + u64::from(read.len));
+        let window_end = size.min((self.began + 1).next_multiple_of(WINDOW));
+        read.len <= SHORT_READ_MAX && (self.reached + 1..=end).contains(&steady_at) && end + STEADY <= window_end
+    }
 }
 
 /// A version of a file, and the number of jumps in it until the next guess.
@@ -187,6 +204,14 @@ impl ReadAhead {
         lately.clamp(SHORT_BYTES_MIN, SHORT_BYTES_MAX).saturating_sub(self.under_way.values().sum())
     }
 
+    /// Lets all runs begin anew if none with guesses was read for a while before this time.
+    pub(super) fn resume(&mut self, at: u64) {
+        let latest = self.readers.iter().find(|reader| reader.asked > reader.reached);
+        if latest.is_some_and(|reader| at > reader.read_at + PATTERN_US) {
+            self.readers.iter_mut().for_each(|run| (run.began, run.asked) = (run.began.max(run.reached), 0));
+        }
+    }
+
     /// Notes a read, and returns the guesses.
     pub(super) fn read(&mut self, read: &ReadLayout, known: Files<'_>, now: u64) -> Vec<ReadLayout> {
         let &ReadLayout { ino, offset, len } = read;
@@ -210,12 +235,16 @@ impl ReadAhead {
         let reader = self.readers.iter().position(goes_on).and_then(|at| self.readers.remove(at));
         let around = if reader.is_none() { self.jumped(window_of(read), known) } else { None };
         let new = Reader { ino, began: offset, reached: end, asked: if is_fetched { size } else { 0 }, read_at: now };
-        let Reader { began, reached, asked, .. } = reader.unwrap_or(new);
+        let reader = reader.unwrap_or(new);
+        let needs_first = !is_fetched && reader.needs_first_window(read, size);
+        let first = if needs_first { self.guess(window_of(read), 0) } else { None };
+        let Reader { began, reached, asked, .. } = reader;
         let reached = reached.max(end);
         let from = asked.max(reached).next_multiple_of(WINDOW);
         let to = size.min(reached + offset.saturating_sub(began).min(self.share_of_room(known.copies, now)));
         self.remember(Reader { ino, began, reached, asked: asked.max(to), read_at: now });
-        (from..to).step_by(WINDOW as usize).filter_map(|offset| self.guess((ino, offset), 0)).chain(around).collect()
+        let next = (from..to).step_by(WINDOW as usize).filter_map(|offset| self.guess((ino, offset), 0));
+        first.into_iter().chain(next).chain(around).collect()
     }
 
     /// Returns the most bytes ahead of one more reader.

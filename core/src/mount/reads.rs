@@ -2,7 +2,7 @@
 //! own writes.
 
 use super::MountMachine;
-use super::call::{Call, CallId, parts};
+use super::call::{Call, CallId, Running, parts};
 use super::delegations::Change;
 use super::io::{Output, SliceFault};
 use super::overlay::Overlay;
@@ -11,17 +11,19 @@ use super::under_way::READ_AHEAD;
 use crate::meta::ops::{ReadLayout, Write, WriteAt, WriteData};
 use crate::meta::{Answer, Inode, Key, Op, Query, Value};
 use crate::session::Reply;
-use crate::types::{Cred, Kind};
+use crate::types::Kind;
 use bytes::Bytes;
 
 impl MountMachine {
     /// Asks for the bytes that are likely to be read after this call.
-    pub(super) fn guess_after(&mut self, call: &Call, cred: &Cred) {
+    pub(super) fn guess_after(&mut self, Running { call, cred, began, .. }: &Running) {
         let files = Files { copies: &self.copies, records: &self.delegations.records, journal: &self.journal };
         let guesses = match *call {
             _ if !self.copies.caching.guesses => return,
             Call::Open { ino, read: true, .. } => self.read_ahead.opened(ino, files, self.now),
             Call::Read { ino, offset, len, .. } => {
+                // On a slow link, the read itself takes as long as a pause.
+                self.read_ahead.resume(*began);
                 self.read_ahead.read(&ReadLayout { ino, offset, len }, files, self.now)
             }
             _ => return,

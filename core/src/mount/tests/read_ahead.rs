@@ -127,7 +127,11 @@ impl Reader {
         assert!(!self.script.out.is_empty(), "the program waits for nothing");
         self.round_trips += 1;
         for message in self.script.told() {
-            let ToNode::Ask { id, query, keep, .. } = message else { continue };
+            let (id, query, keep) = match message {
+                ToNode::Ask { id, query, keep, .. } => (id, query, keep),
+                ToNode::Guess { id, query } => (id, query, true),
+                _ => continue,
+            };
             let (reply, facts) = answer_from(&self.world.store, &query, keep);
             assert_matches!(reply, Reply::Done(_), "{query:?} gets {reply:?}");
             self.asked.extend(query.subject().filter(|_| matches!(query, Query::ReadLayout(_))));
@@ -397,4 +401,62 @@ fn a_file_just_above_the_short_ones_is_fetched_after_a_few_jumps() {
     let before = reader.round_trips;
     (1..20).for_each(|jump| drop(reader.read(ino, jump * 37_000 % 80_000, 64)));
     assert_eq!((reader.round_trips - before, reader.prefetched.len()), (2, 1));
+}
+
+impl Reader {
+    /// Reads a range of the long file in pieces of 4 KiB. Returns the round trips for that.
+    fn read_in_pieces(&mut self, file: Ino, range: std::ops::Range<u32>) -> usize {
+        let before = self.round_trips;
+        range.step_by(4_096).for_each(|at| assert!(self.read(file, at, 4_096) == bytes(at, 4_096), "at {at}"));
+        self.round_trips - before
+    }
+}
+
+#[test]
+fn short_reads_in_order_get_the_window_in_which_they_begin() {
+    let mut reader = Reader::new();
+    let file = reader.long();
+    reader.read_in_pieces(file, 9 * MIB..9 * MIB + 60_000);
+    assert_eq!(reader.prefetched, []);
+    assert_eq!(reader.read_in_pieces(file, 3 * MIB..3 * MIB + MIB / 4), 17);
+    assert_eq!(Vec::from_iter(reader.prefetched.iter().map(|part| part.id.number)), [4]);
+}
+
+#[test]
+fn the_bytes_ahead_of_a_reader_are_fetched_again_after_a_pause_but_not_for_a_single_read() {
+    let mut reader = Reader::new();
+    let file = reader.long();
+    reader.read_in_pieces(file, 0..4 * MIB);
+    reader.stat(Ino::ROOT);
+    let mut fetched_after_pause = |range| {
+        for _ in 0..4 {
+            reader.script.wait(500_000);
+            renew(&mut reader.script);
+        }
+        reader.prefetched.clear();
+        reader.read_in_pieces(file, range);
+        // No copy answers this question, so the node answers the guesses before it.
+        reader.call(Call::Ask(Lookup { dir: Ino::ROOT, name: LookupName::Dot }.into()));
+        Vec::from_iter(reader.prefetched.iter().map(|part| part.id.number))
+    };
+    assert_eq!(fetched_after_pause(4 * MIB..4 * MIB + 4_096), []);
+    assert_eq!(fetched_after_pause(4 * MIB + 4_096..5 * MIB), [5, 6]);
+}
+
+#[test]
+fn a_reader_gets_a_new_copy_after_a_recall_unless_the_file_keeps_changing() {
+    for keeps_changing in [false, true] {
+        let mut reader = Reader::new();
+        let file = reader.long();
+        reader.script.says(ToMount::Recall(vec![Object::Whole(file)]));
+        let mut round_trips = 0;
+        for at in (0..2 * MIB).step_by(32 << 10) {
+            if keeps_changing {
+                reader.world.write(file, 24 * u64::from(MIB), b"new");
+            }
+            round_trips += reader.read_in_pieces(file, at..at + (32 << 10));
+        }
+        assert_eq!(reader.script.mount.stats().copies, u64::from(!keeps_changing));
+        assert!(keeps_changing || round_trips < 40, "{round_trips}");
+    }
 }

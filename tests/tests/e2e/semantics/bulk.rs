@@ -366,6 +366,30 @@ fn extended_attributes_come_in_groups_and_show_later_changes() {
     readers.iter().for_each(|reader| check(reader, 50, b"user.a\0user.b\0", 0));
 }
 
+/// The kernel asks for no attributes before a read of a file that is open for writing too.
+#[test]
+fn short_direct_reads_ask_few_questions_again_after_a_change_and_see_the_next_one() {
+    const LEN: usize = 4 << 20;
+    let cluster = Cluster::start();
+    let (a, mut bytes) = (mount(&cluster.addresses(), "op"), random(1, LEN));
+    let b = mount(&cluster.addresses(), "fsync");
+    std::fs::write(a.path("table"), &bytes).unwrap();
+    let [writer, reader] = [&a, &b].map(|at| File::options().read(true).write(true).open(at.path("table")).unwrap());
+    for round in 0..2 {
+        bytes[LEN / 2] = round;
+        writer.write_all_at(&[round], LEN as u64 / 2).unwrap();
+        eventually_ok(TRIES_FOR, || {
+            let (before, mut page) = (b.sent("ask"), [0; 4_096]);
+            for (at, expected) in (0..).step_by(page.len()).zip(bytes.chunks(page.len())) {
+                reader.read_exact_at(&mut page, at).unwrap();
+                assert!(page == expected, "at {at}");
+            }
+            let asked = b.sent("ask") - before;
+            (asked < 50).then_some(()).ok_or(format!("{asked} questions are too many"))
+        });
+    }
+}
+
 #[test]
 fn random_reads_in_a_small_table_ask_few_questions_and_see_changes() {
     let cluster = Cluster::start();
