@@ -1,14 +1,15 @@
 //! The end of delegations: by a recall, by disuse, with the lease, or with the session.
 
 use super::Delegations;
-use crate::limits::DELEGATED_AT_ONCE;
+use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX};
 use crate::meta::ops::{RenameHow, Return};
 use crate::meta::{Inode, Op, Terms};
 use crate::mount::handles::Handles;
 use crate::mount::io::Durable;
 use crate::mount::records::Delegated;
-use crate::types::{Cookie, Ino, Kind};
+use crate::types::{Ino, Kind};
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 /// The time after which an unused object is returned: as a rule, if it is closed and has no name, and with the recall
 /// of another one.
@@ -20,6 +21,8 @@ const CROWDED_US: u64 = 1_000_000;
 /// The time for which [`Delegations::keep_unused`] lasts: a far mount has repeated its question by then.
 const KEPT_US: u64 = 2_000_000;
 const SWEEP_US: u64 = 200_000;
+/// The most directories with older names of delegated files that are remembered.
+const OLDER_PARENTS_MAX: usize = 4 * DELEGATED_MAX;
 
 impl Delegations {
     /// Closes the records if the lease is over. The kernel keeps answers until `copies_until`, which the lease must
@@ -164,22 +167,34 @@ impl Delegations {
         self.records.inode(ino).filter(|inode| inode.nlink > 0).map(|inode| inode.parent)
     }
 
-    /// Returns the delegated directories with a name of one of these files, if its parent does not have its only name.
-    fn linking_to(&self, inos: &[Ino]) -> Vec<Ino> {
-        let has_older_name =
-            |file: &Inode| file.kind != Kind::Directory && file.nlink > u32::from(file.place != Cookie::NONE);
-        let linked =
-            BTreeSet::from_iter(inos.iter().filter(|ino| self.records.inode(**ino).is_some_and(has_older_name)));
-        let links =
-            |dir: &Ino| !linked.is_empty() && self.records.entries_in(*dir).any(|entry| linked.contains(&entry.ino));
-        self.records.iter().map(|(dir, _)| dir).filter(links).collect()
+    /// Remembers the parent of a file that is about to get a newer name, and keeps this one.
+    pub(super) fn note_older_names(&mut self, op: &Op, used: &[Ino]) {
+        let names_min = match op {
+            Op::Link(_) => 1,
+            Op::Rename(_) => 2,
+            _ => return,
+        };
+        for &ino in used {
+            let file = self.records.inode(ino).filter(|file| file.kind != Kind::Directory && file.nlink >= names_min);
+            self.older_parents.extend(file.map(|file| (ino, file.parent)));
+        }
+        while self.older_parents.len() > OLDER_PARENTS_MAX {
+            self.older_parents.pop_first();
+        }
+    }
+
+    /// Notes that the return of an object was applied, and so were all its changes.
+    pub(super) fn was_returned(&mut self, ino: Ino) {
+        self.parents.remove(&ino);
+        self.older_parents.extract_if(pairs_of(ino), |_| true).for_each(drop);
     }
 
     /// Drops everything that belonged to the session. Returns the objects that were delegated.
     pub(crate) fn end(&mut self, unsaved: &[Ino]) -> Vec<Ino> {
         // Programs also sync and publish whole trees.
         let mut lost = BTreeSet::new();
-        for mut ino in unsaved.iter().copied().chain(self.linking_to(unsaved)) {
+        let older = unsaved.iter().flat_map(|ino| self.older_parents.range(pairs_of(*ino))).map(|(_, dir)| dir);
+        for mut ino in unsaved.iter().chain(older).copied() {
             while lost.insert(ino) {
                 ino = self.parent_of(ino).or(self.parents.get(&ino).copied()).unwrap_or(Ino::ROOT);
             }
@@ -192,15 +207,19 @@ impl Delegations {
     }
 }
 
+fn pairs_of(ino: Ino) -> RangeInclusive<(Ino, Ino)> {
+    (ino, Ino(0))..=(ino, Ino(u64::MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::limits::DELEGATED_NAMES_MIN;
-    use crate::meta::ops::{Link, Rename, Unlink};
+    use crate::meta::ops::{Link, Rename};
     use crate::meta::testing::{World, name};
     use crate::meta::{Entry, Key, Store, Value};
     use crate::mount::delegations::Report;
-    use crate::types::Cred;
+    use crate::types::{Cookie, Cred};
 
     #[test]
     fn a_directory_in_use_is_returned_when_its_names_outgrow_their_room() {
@@ -249,23 +268,20 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_is_reported_for_the_directory_of_an_older_name() {
-        for keeps_newer_name in [true, false] {
-            let (mut world, mut delegations) = (World::new(), Delegations::default());
-            let [stage, other, apart] =
-                ["stage", "other", "apart"].map(|dir| world.dir_of(&Cred::ROOT, Ino::ROOT, dir, 0o755));
-            let file = world.file("f");
-            let link = |dir| Op::from(Link { ino: file, dir, name: name("f") });
-            let unlink = |dir| Op::from(Unlink { dir, name: name("f") });
-            for op in [link(stage), unlink(Ino::ROOT), link(other)]
-                .into_iter()
-                .chain((!keeps_newer_name).then(|| unlink(other)))
-            {
-                world.run(&Cred::ROOT, op).unwrap();
+    fn a_loss_is_reported_for_the_directory_of_an_older_name_until_the_return_is_applied() {
+        for is_applied in [false, true] {
+            let (mut world, mut holder) = (World::new(), Delegations::default());
+            let (file, [stage, other]) = (world.file("f"), [Ino(8), Ino(9)]);
+            let record = |parent| [(Key::Inode(file), Some(Value::Inode(Inode { parent, ..world.inode(file) })))];
+            holder.records.keep(record(stage), 0);
+            let link = holder.forward(Link { ino: file, dir: other, name: name("f") }.into(), vec![file, other], 0);
+            holder.records.keep(record(other), 0);
+            holder.unpin(&link, 0);
+            for back in holder.leave(&[file]).into_iter().filter(|_| is_applied) {
+                holder.unpin(&back.into(), 0);
             }
-            delegations.records.keep(world.store.0.into_iter().map(|(key, value)| (key, Some(value))), 0);
-            delegations.end(&[file]);
-            assert_eq!([stage, apart].map(|dir| delegations.losses.report(dir, Report::Rename, 0)), [true, false]);
+            holder.end(&[file]);
+            assert_eq!([stage, other].map(|dir| holder.losses.report(dir, Report::Rename, 0)), [!is_applied; 2]);
         }
     }
 

@@ -83,6 +83,8 @@ pub(super) struct Delegations {
     leaving: BTreeSet<Ino>,
     /// The parent of each object whose return is not applied yet. The changes before a return can still be lost.
     parents: BTreeMap<Ino, Ino>,
+    /// The files that got a newer hard link under their delegation, each with the directory of the name before.
+    older_parents: BTreeSet<(Ino, Ino)>,
     /// Whether everything is being returned.
     is_ending: bool,
     /// The time until which the kernel may know things that the mount has lost track of.
@@ -193,6 +195,7 @@ impl Delegations {
     /// Keeps the records of a change that the mount has made ahead.
     pub(super) fn changed(&mut self, replay: &Replay, records: BTreeMap<Key, Option<Value>>, used: &[Ino], now: u64) {
         self.count_ahead(&replay.op, used, now);
+        self.note_older_names(&replay.op, used);
         self.use_number(replay.made);
         self.records.keep_predicted(&replay.op, records, now);
         self.has_made(replay.made, now);
@@ -232,6 +235,7 @@ impl Delegations {
     pub(super) fn forward(&mut self, op: Op, used: Vec<Ino>, now: u64) -> Op {
         self.habits.count(&op, now);
         self.count_in_series(&op, &used, now);
+        self.note_older_names(&op, &used);
         used.iter().for_each(|ino| self.habits.raises_version(*ino, &op));
         let (held, others): (Vec<Ino>, _) = used.into_iter().partition(|ino| self.records.holds(*ino));
         let found = if op.names().is_empty() { Vec::new() } else { others };
@@ -315,7 +319,7 @@ impl Delegations {
                     }
                 }
             }
-            Op::Return(back) => back.dirs.iter().chain(&back.others).for_each(|ino| _ = self.parents.remove(ino)),
+            Op::Return(back) => back.dirs.iter().chain(&back.others).for_each(|ino| self.was_returned(*ino)),
             _ => {}
         }
     }

@@ -217,7 +217,7 @@ fn a_rename_that_waits_through_a_loss_replaces_no_good_file() {
 }
 
 #[test]
-fn a_directory_in_use_is_usable_again_after_its_removal_was_lost() {
+fn a_lost_removal_leaves_a_usable_directory_and_a_lost_write_is_reported_above_an_older_name() {
     if ran_alone() {
         return;
     }
@@ -225,28 +225,30 @@ fn a_directory_in_use_is_usable_again_after_its_removal_was_lost() {
     let mut cluster = Cluster::start();
     let (mut a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
     let mut rounds = 0..;
-    let (dir, _in_use) = eventually("a removal returns while all nodes are stopped", PATIENCE, || {
+    let (top, _in_use) = eventually("a removal returns while all nodes are stopped", PATIENCE, || {
         let top = rounds.next()?.to_string();
-        let dir = format!("{top}/dir");
-        fs::create_dir_all(a.path(&dir)).unwrap();
-        let in_use = File::open(a.path(&dir)).unwrap();
-        let mut file = held_file(&cluster, &a, &format!("{top}/file"), OFlags::empty());
+        sh(a.dir(), &format!("mkdir -p {top}/dir {top}/stage"));
+        let in_use = File::open(a.path(&top).join("dir")).unwrap();
+        let mut file = held_file(&cluster, &a, &format!("{top}/stage/file"), OFlags::empty());
+        sh(&a.path(&top), "ln stage/file newer; rm newer; sync .");
         signal_all(&mut cluster, Signal::STOP);
-        let (path, (tell, told)) = (a.path(&dir), std::sync::mpsc::channel());
+        let (path, (tell, told)) = (a.path(&top).join("dir"), std::sync::mpsc::channel());
         // The removal stays in the journal, after the long write.
         std::thread::spawn(move || tell.send(file.write_all(&[b'x'; 100_000]).and_then(|()| fs::remove_dir(path))));
         if let Ok(removed) = told.recv_timeout(Duration::from_millis(500)) {
             removed.unwrap();
-            read_past_frozen_holder(&mut cluster, &mut a, &b.path(&top).join("file"));
-            return Some((dir, in_use));
+            read_past_frozen_holder(&mut cluster, &mut a, &b.path(&top).join("stage/file"));
+            return Some((top, in_use));
         }
         signal_all(&mut cluster, Signal::CONT);
         told.recv().unwrap().unwrap();
         None
     });
-    fs::write(b.path(&dir).join("theirs"), "").unwrap();
-    eventually("the mount has a new session", PATIENCE, || fs::metadata(a.path(&dir)).ok());
-    assert_eq!(sh(&a.path(&dir), "mkdir own; ls"), "own\ntheirs\n");
+    let here = a.path(&top);
+    fs::write(b.path(&top).join("dir/theirs"), "").unwrap();
+    eventually("the mount has a new session", PATIENCE, || fs::metadata(here.join("dir")).ok());
+    assert!(fails(File::open(here.join("stage")).unwrap().sync_all()));
+    assert_eq!(sh(&here.join("dir"), "mkdir own; ls"), "own\ntheirs\n");
 }
 
 #[test]
