@@ -4,7 +4,6 @@
 //! before a direct read. So the mount asks for a new copy by itself, once the file has stayed the same for some reads. A file
 //! that is being written gets none, because its writer would have to wait for the recall.
 
-use super::RECENT_MAX;
 use crate::types::{Ino, Version};
 use std::collections::VecDeque;
 
@@ -12,6 +11,8 @@ use std::collections::VecDeque;
 const LAYOUTS_FIRST: u64 = 16;
 /// A node gives no copy for a second after a recall. So the mount asks again after twice as many layouts, and at least this often.
 const LAYOUTS_MAX: u64 = 256;
+/// The most files that are remembered.
+const FILES_MAX: usize = 16;
 
 #[derive(Default)]
 pub(in crate::mount) struct Uncopied(VecDeque<File>);
@@ -28,7 +29,7 @@ impl Uncopied {
         let before = self.0.iter().position(|file| file.ino == ino).and_then(|at| self.0.remove(at));
         let layouts = 1 + before.filter(|file| file.content == content).map_or(0, |file| file.layouts);
         self.0.push_front(File { ino, content, layouts });
-        self.0.truncate(RECENT_MAX);
+        self.0.truncate(FILES_MAX);
         layouts >= LAYOUTS_FIRST && (layouts.is_power_of_two() || layouts.is_multiple_of(LAYOUTS_MAX))
     }
 }
