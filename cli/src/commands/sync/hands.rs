@@ -3,7 +3,7 @@
 use super::here::Here;
 use super::hidden::staged;
 use super::journal::Journal;
-use super::location::{Location, Names, Outcome, Overtaken, errno};
+use super::location::{Brought, Location, Names, Outcome, Overtaken, errno};
 use super::plan::{Below, Body, Pair, Side, States, Step, Thing, is_in};
 use super::there::There;
 use crate::commands::files::many;
@@ -27,14 +27,6 @@ pub(super) enum Done {
     So,
     /// This side has this thing at the path now, the same as the other side.
     Has(Side, Below, Thing),
-}
-
-/// A file that was brought to the other side.
-pub(super) enum Brought {
-    /// The file has its name already.
-    Named(Thing),
-    /// The file is at this hidden path.
-    Hidden(Below),
 }
 
 impl Sides for Hands {
@@ -85,18 +77,11 @@ impl Sides for Hands {
         self.here.open(path, here)?.map_or(Ok(false), |file| self.there.is_same(there, file))
     }
 
-    fn bring(&self, on: Side, path: &[u8], thing: &Thing, (is_new, may_grow): (bool, bool)) -> Outcome<Brought> {
-        if on == Side::Here {
-            return Ok(self.there.fetch(&self.here, path, thing, may_grow)?.map(Brought::Hidden));
+    fn bring(&self, on: Side, path: &[u8], thing: &Thing, how @ (_, may_grow): (bool, bool)) -> Outcome<Brought> {
+        match on {
+            Side::Here => Ok(self.there.fetch(&self.here, path, thing, may_grow)?.map(Brought::Hidden)),
+            Side::There => self.there.send(&self.here, path, thing, how),
         }
-        if is_new && !may_grow {
-            match self.there.send_short(&self.here, path, thing)? {
-                Ok(None) => {}
-                Ok(Some(sent)) => return Ok(Ok(Brought::Named(sent))),
-                Err(overtaken) => return Ok(Err(overtaken)),
-            }
-        }
-        Ok(self.there.send(&self.here, path, thing, may_grow)?.map(Brought::Hidden))
     }
 }
 

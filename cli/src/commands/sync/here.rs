@@ -88,6 +88,7 @@ impl Here {
         copy.set_permissions(Permissions::from_mode(about.mode() & 0o777))?;
         copy.set_modified(about.modified()?)?;
         copy.sync_data()?;
+        self.place(&made)?.link(&copy)?;
         let time = about.mtime().saturating_mul(1_000_000_000);
         for beside in names_beside(name, Side::Here, None, time) {
             match self.rename(&made, &beside, RenameHow::NoReplace) {

@@ -3,13 +3,14 @@
 //! Other users can make links in the folder, here or through the tree. A path with such a link in it would lead
 //! anywhere. So each folder on the way is opened by itself, and the name is used through the last one's descriptor.
 
-use rustix::fs::{Mode, OFlags, open, openat};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, linkat, open, openat};
+use rustix::io::Errno;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 const STEP: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
@@ -41,10 +42,23 @@ impl Place {
         open_itself(&self.path, flags)
     }
 
-    /// Creates a file that only this user can read.
+    /// Creates a file that only this user can read. It has no name before [`Self::link`], so no program can take it
+    /// while it is incomplete. A file system without such files gives it the name at once.
     pub(super) fn create(&self) -> io::Result<File> {
-        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        Ok(open(&self.path, flags, Mode::RUSR | Mode::WUSR)?.into())
+        let (flags, mode) = (OFlags::RDWR | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR);
+        let file = match openat(&self.folder, ".", flags | OFlags::TMPFILE, mode) {
+            Err(Errno::OPNOTSUPP) => open(&self.path, flags | OFlags::CREATE | OFlags::EXCL, mode),
+            outcome => outcome,
+        };
+        Ok(file?.into())
+    }
+
+    /// Gives this name to a file from [`Self::create`], unless it has one.
+    pub(super) fn link(&self, file: &File) -> io::Result<()> {
+        if file.metadata()?.nlink() == 0 {
+            linkat(CWD, path_of(file), CWD, &self.path, AtFlags::SYMLINK_FOLLOW)?;
+        }
+        Ok(())
     }
 
     /// Returns the metadata of the object itself, and not of the target of a link.
@@ -62,7 +76,7 @@ impl Place {
     pub(super) fn set_mode(&self, mode: u16) -> io::Result<()> {
         let object = self.open(OFlags::PATH)?;
         if object.metadata()?.is_symlink() {
-            return Err(rustix::io::Errno::LOOP.into());
+            return Err(Errno::LOOP.into());
         }
         fs::set_permissions(path_of(&object), Permissions::from_mode(mode.into()))
     }

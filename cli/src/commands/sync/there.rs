@@ -5,7 +5,7 @@ use super::here::Here;
 use super::hidden::{Hidden, in_folder, last_of, staged};
 use super::journal::Session;
 use super::late::{HELD_FOR, HELD_MAX};
-use super::location::{Discard, Location, Outcome, Overtaken, errno};
+use super::location::{Brought, Discard, Location, Outcome, Overtaken, errno};
 use super::plan::{Below, Body, Side, Thing, parent, take_all};
 use super::rules::Rules;
 use crate::cluster::Connected;
@@ -19,7 +19,7 @@ use baton_fs_mount::tree::{LeftOpen, OpenFile, Tree, TreePath, Why, part_name};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
-use std::io::{Read, Seek};
+use std::io::{self, Read, Seek};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::{Mutex, MutexGuard, RwLock};
 use std::time::{Duration, Instant, SystemTime};
@@ -253,43 +253,43 @@ impl There {
         Ok(None)
     }
 
-    /// Sends a new file in one command, if it is short enough for that.
-    pub(super) fn send_short(&self, here: &Here, path: &[u8], thing: &Thing) -> Outcome<Option<Thing>> {
-        if !matches!(thing.body, Body::File { size, .. } if size <= INLINE_WRITE_MAX as u64) {
-            return Ok(Ok(None));
-        }
-        let Some(mut file) = here.open(path, thing)? else { return Ok(Err(Overtaken)) };
-        let mut data = Vec::new();
-        file.read_to_end(&mut data)?;
-        let data = Bytes::from(data);
-        if here.look(path)?.is_none_or(|now| now.differs(thing)) {
-            return Ok(Err(Overtaken));
-        }
-        let how = (thing.mode, Stamp::from_nanos(thing.time.into()));
-        let made = self.in_folder(path, |dir, name| self.tree().create_whole(dir, name, how, data.clone()));
-        match made {
-            Err(why) if matches!(errno(&why), Some(Errno::EEXIST | Errno::ENOENT)) => Ok(Err(Overtaken)),
-            made => Ok(self.thing(&made?)?.map(Some).ok_or(Overtaken)),
-        }
-    }
-
-    /// Sends a local file under a name that nobody else has.
-    pub(super) fn send(&self, here: &Here, path: &[u8], thing: &Thing, may_grow: bool) -> Outcome<Below> {
+    /// Sends a local file. It gets a hidden name, unless it is short and `is_new`. With `may_grow`, it is sent even if it
+    /// changes meanwhile.
+    pub(super) fn send(
+        &self,
+        here: &Here,
+        path: &[u8],
+        thing: &Thing,
+        (is_new, may_grow): (bool, bool),
+    ) -> Outcome<Brought> {
         let Some(file) = here.open(path, thing)? else { return Ok(Err(Overtaken)) };
-        let (to, modified) = (staged(path), Stamp::from_nanos(thing.time.into()));
-        let (dir, name) = self.location(&to)?;
+        let is_good = || Ok::<_, Why>(may_grow || here.look(path)?.is_some_and(|now| !now.differs(thing)));
+        let (hidden, how) = (staged(path), (thing.mode, Stamp::from_nanos(thing.time.into())));
+
+        // A short file takes one command, so no program ever sees it incomplete.
+        if let Some(data) = read_short(&file)? {
+            if !is_good()? {
+                return Ok(Err(Overtaken));
+            }
+            let to = if is_new { path } else { &hidden };
+            return match self.in_folder(to, |dir, name| self.tree().create_whole(dir, name, how, data.clone())) {
+                Err(why) if matches!(errno(&why), Some(Errno::EEXIST | Errno::ENOENT)) => Ok(Err(Overtaken)),
+                Ok(_) if !is_new => Ok(Ok(Brought::Hidden(hidden))),
+                made => Ok(self.thing(&made?)?.map(Brought::Named).ok_or(Overtaken)),
+            };
+        }
+
         // If the transfer of a long file broke off, it goes on where it was.
         let part = part_name(Some(&name_of(path)?), (here.at(path), thing.id, thing.time, here.marks.sum(thing.id)));
-        let stored = self.tree().store((dir, &name), &part, &file, (thing.mode, modified), |_| {});
-        match stored {
+        let (dir, name) = self.location(&hidden)?;
+        match self.tree().store((dir, &name), &part, &file, how, |_| {}) {
             Err(why) if errno(&why) == Some(Errno::ESTALE) => return Ok(Err(Overtaken)),
             stored => stored?,
         }
-        let after = here.look(path)?;
-        if may_grow || after.is_some_and(|after| !after.differs(thing)) {
-            return Ok(Ok(to));
+        if is_good()? {
+            return Ok(Ok(Brought::Hidden(hidden)));
         }
-        let _gone = self.remove(&to, false);
+        let _gone = self.remove(&hidden, false);
         Ok(Err(Overtaken))
     }
 
@@ -317,6 +317,7 @@ impl There {
         into.set_modified(moment(thing.time))?;
         // Without this, a failure of the machine could leave an empty file, which would count as a change.
         into.sync_data()?;
+        here.place(to)?.link(&into)?;
         here.marks.learn(&into)?;
         Ok(Ok(()))
     }
@@ -336,8 +337,8 @@ struct Comparing {
     is_same: bool,
 }
 
-impl std::io::Write for Comparing {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+impl io::Write for Comparing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.is_same {
             let mut ours = vec![0; bytes.len()];
             self.is_same = self.with.read_exact(&mut ours).is_ok() && ours == bytes;
@@ -345,9 +346,19 @@ impl std::io::Write for Comparing {
         Ok(bytes.len())
     }
 
-    fn flush(&mut self) -> std::io::Result<()> {
+    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Returns the bytes of a file, if they fit into one command. Leaves the file's offset at its start otherwise.
+fn read_short(mut file: &File) -> io::Result<Option<Bytes>> {
+    let mut data = Vec::new();
+    let max = INLINE_WRITE_MAX as u64;
+    if file.metadata()?.len() <= max && file.take(max + 1).read_to_end(&mut data)? <= INLINE_WRITE_MAX {
+        return Ok(Some(data.into()));
+    }
+    file.rewind().map(|()| None)
 }
 
 fn mark(thing: &Thing) -> i64 {

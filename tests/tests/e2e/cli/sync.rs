@@ -2,7 +2,7 @@
 
 use baton_core::mount::Patience;
 use baton_core::types::{Ino, Name};
-use baton_fs_mount::tree::Tree;
+use baton_fs_mount::tree::{Tree, is_part};
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves, end_session};
 use baton_tests::harness::load::until_once_within;
 use baton_tests::harness::{
@@ -69,6 +69,12 @@ impl Kept {
         self.begin_at(&self.cluster.addresses(), options)
     }
 
+    /// Starts `baton sync` behind a slow link, so that a test can act between two of its moves.
+    fn begin_far(&self) -> Process {
+        let leader = self.cluster.address(self.cluster.leader());
+        self.begin_at(&Delay::to(leader, Duration::from_millis(150)).address(), &[])
+    }
+
     fn begin_at(&self, addresses: &str, options: &[&str]) -> Process {
         let mut command = self.net.as_ref().map_or_else(baton, |net| net.baton(APART));
         command.args(["sync", "--cluster", addresses, "--state"]).arg(&self.state);
@@ -102,6 +108,14 @@ impl Kept {
     }
 }
 
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| is_part(name.as_encoded_bytes()))
+}
+
+fn hidden_in(folder: &Path) -> Option<PathBuf> {
+    listed_paths(folder).into_iter().find(|path| is_hidden(path))
+}
+
 /// Returns everything below a folder: names, permissions, links, and the bytes of files. The hidden files of transfers
 /// that were killed are left out: they stay until they are a week old (docs/commands).
 fn listed(folder: &Path) -> Vec<String> {
@@ -109,7 +123,7 @@ fn listed(folder: &Path) -> Vec<String> {
         for entry in std::fs::read_dir(path).into_iter().flatten().flatten() {
             let (path, Ok(about)) = (entry.path(), entry.metadata()) else { continue };
             let name = path.strip_prefix(folder).unwrap().display().to_string();
-            if name.contains(".baton-") && name.ends_with(".part") {
+            if is_hidden(&path) {
                 continue;
             }
             let what = if about.is_symlink() {
@@ -270,10 +284,8 @@ fn with_a_hidden_change() -> Kept {
     kept.once(&[]);
     let mut open = OpenOptions::new().append(true).open(kept.there.join("d/f")).unwrap();
     sh(&kept.here, "rm d/f");
-    let far = Delay::to(kept.cluster.address(kept.cluster.leader()), Duration::from_millis(150)).address();
-    let mut sync = kept.begin_at(&far, &[]);
-    let is_hidden = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "part");
-    catch("the file is hidden", SOON, || listed_paths(&kept.there).into_iter().find(is_hidden));
+    let mut sync = kept.begin_far();
+    catch("the file is hidden", SOON, || hidden_in(&kept.there));
     sync.kill();
     open.write_all(b"new\n").unwrap();
     kept
@@ -295,6 +307,36 @@ fn a_hidden_change_comes_back_though_its_folder_was_away_during_the_search() {
     sh(&kept.there, "mv ../away e");
     let is_back = || std::fs::read_to_string(kept.here.join("e/f")).ok().filter(|text| text == "old\nnew\n");
     eventually("the change has its name again", SOON, is_back);
+}
+
+/// Changes a file on one side. A program on the other side renames the first hidden file that it sees, and writes to it.
+fn a_program_keeps_the_hidden_file_that_it_takes(sides: fn(&Kept) -> [&PathBuf; 2]) {
+    let kept = Kept::new();
+    let [from, to] = sides(&kept);
+    sh(from, "echo old > f");
+    kept.once(&[]);
+    sh(from, "echo new > f");
+    let mut sync = kept.begin_far();
+    let has_come = || std::fs::read(to.join("f")).is_ok_and(|text| text == b"new\n");
+    let hidden =
+        catch("the file is on its way", SOON, || hidden_in(to).map(Some).or_else(|| has_come().then_some(None)));
+    sync.signal(Signal::STOP);
+    let has_taken = hidden.is_some_and(|hidden| std::fs::rename(hidden, to.join("taken")).is_ok());
+    std::fs::write(to.join("taken"), "mine\n").unwrap();
+    sync.signal(Signal::CONT);
+    sync.wait_for_line("in step", Duration::from_secs(60));
+    eventually_ok(SOON, || kept.are_same());
+    assert_eq!(sh(from, "cat f taken"), "new\nmine\n", "has taken a hidden file: {has_taken}");
+}
+
+#[test]
+fn a_fetch_overwrites_nothing_in_a_hidden_file_that_a_program_has_taken() {
+    a_program_keeps_the_hidden_file_that_it_takes(|kept| [&kept.there, &kept.here]);
+}
+
+#[test]
+fn a_short_upload_overwrites_nothing_in_a_hidden_file_that_a_program_has_taken() {
+    a_program_keeps_the_hidden_file_that_it_takes(|kept| [&kept.here, &kept.there]);
 }
 
 /// The network may still carry what a killed run had sent.
@@ -353,7 +395,8 @@ impl Programs {
             }
             5 | 6 => _ = std::fs::create_dir(name),
             7 | 8 if any != name => {
-                let replaces = any.is_file() && name.is_file();
+                // The exchange stands for a rename, which would put no program's file under a hidden name.
+                let replaces = any.is_file() && name.is_file() && !is_hidden(&any);
                 let how = if replaces { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };
                 let outcome = renameat_with(CWD, &any, CWD, &name, how);
                 println!("{number}: renames {} to {}: {outcome:?}", any.display(), name.display());
@@ -486,6 +529,20 @@ fn fetched_names_are_on_the_disk_when_they_count_as_in_step() {
     kept.once(&[]);
     let said = sh(&kept.there, &format!("debugfs -c -R 'cat /folder/file' {}", disk.image().display()));
     assert_eq!(said, "text\n");
+}
+
+/// A mount of another cluster serves as the local file system, because it has no `O_TMPFILE`.
+#[test]
+fn files_are_fetched_to_a_file_system_that_has_no_nameless_ones() {
+    need_fuse();
+    let other = Cluster::start();
+    let local = other.mount();
+    let kept = Kept { here: local.folder("here"), ..Kept::new() };
+    for text in ["new", "replaced"] {
+        sh(&kept.there, &format!("echo {text} > f"));
+        kept.once(&[]);
+        assert_eq!(sh(&kept.here, "ls -A; cat f"), format!("f\n{text}\n"));
+    }
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! The world as the engine sees it. Each call is a move, before which programs may change something.
 
 use super::world::{World, show};
-use crate::commands::sync::hands::{Brought, Sides};
+use crate::commands::sync::hands::Sides;
 use crate::commands::sync::hidden::{Hidden, last_of, staged};
 use crate::commands::sync::journal::Journal;
-use crate::commands::sync::location::{Discard, Location, Outcome, Overtaken};
+use crate::commands::sync::location::{Brought, Discard, Location, Outcome, Overtaken};
 use crate::commands::sync::plan::{Below, Body, Side, States, Step, Thing, parent};
 use crate::commands::sync::report::Report;
 use crate::commands::sync::rules::Rules;

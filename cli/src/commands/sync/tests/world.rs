@@ -3,6 +3,7 @@
 use crate::commands::sync::plan::{Below, Body, Side, Thing, is_below, move_all, parent, take_all};
 use baton_core::meta::ops::RenameHow;
 use baton_core::types::Errno;
+use baton_fs_mount::tree::is_part;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
@@ -134,7 +135,10 @@ impl World {
     fn program(&mut self) {
         let side = Side::BOTH[self.below(2)];
         let kind = self.below(8);
-        let [path, to] = &[0; 2].map(|_| self.any_path(matches!(kind, 4 | 7)));
+        let [path, to] = [0; 2].map(|_| self.any_path(matches!(kind, 4 | 7)));
+        // Programs that go through all files of a folder also rename and remove hidden ones.
+        let hidden = self.on(side).keys().find(|path| is_part(path)).cloned();
+        let (path, to) = (&hidden.filter(|_| matches!(kind, 3 | 5) && self.below(2) == 0).unwrap_or(path), &to);
         let old = self.text(side, path);
         let did = match kind {
             0..3 if self.is_folder(side, parent(path)) && !self.is_folder(side, path) => {
