@@ -7,11 +7,12 @@ use crate::clock;
 use baton_core::limits::NAME_MAX;
 use baton_core::meta::{Answer, StatFs};
 use baton_core::mount::{Done, Handle, Pages};
-use baton_core::types::Errno;
+use baton_core::types::{Attr, Errno};
 use bytes::Bytes;
 use fuser::{
-    FileHandle, FopenFlags, LockType, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
+    FileHandle, FopenFlags, Generation, LockType, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs,
+    ReplyWrite, ReplyXattr,
 };
 use std::io::IoSlice;
 use std::time::Duration;
@@ -96,9 +97,13 @@ pub(super) fn unexpected(reply: impl Refuse, done: &Done) {
 
 /// Replies with the object that a new name stands for.
 pub(super) fn entry(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept) {
+    object(reply, result, kept, |_| FIRST);
+}
+
+fn object(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept, generation: impl FnOnce(&Attr) -> Generation) {
     match result {
         Ok(Done::Answer(Answer::Attr(attr))) => {
-            reply.entry_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), FIRST);
+            reply.entry_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), generation(&attr));
         }
         Ok(other) => unexpected(reply, &other),
         Err(why) => reply.refuse(why),
@@ -110,12 +115,9 @@ pub(super) fn entry(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept) 
 pub(super) fn found(reply: ReplyEntry, result: Result<Done, Errno>, kept: Kept, generations: &Generations) {
     let time = left(kept.entry);
     match result {
-        Ok(Done::Answer(Answer::Attr(attr))) => {
-            reply.entry_with_ttls(&left(kept.attr), &time, &file_attr(&attr), generations.to_show(&attr));
-        }
         // A reply without an object says that the name does not exist.
         Err(Errno::ENOENT) if !time.is_zero() => reply.entry_with_ttls(&KEPT, &time, &no_object(), FIRST),
-        result => entry(reply, result, kept),
+        result => object(reply, result, kept, |found| generations.to_show(found)),
     }
 }
 
