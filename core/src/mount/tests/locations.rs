@@ -20,13 +20,17 @@ fn made(dir: Ino) -> Call {
 }
 
 impl Script {
-    /// Looks `a` up in a directory, and has the node answer that it is directory 7.
-    fn finds(&mut self, dir: Ino) -> CallId {
+    /// Looks `a` up in a directory, and has the node give this reply.
+    fn looks(&mut self, dir: Ino, reply: Reply) -> CallId {
         let call = self.call(look(dir));
         let asked = self.told().into_iter().find_map(|m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None });
-        let reply = Reply::Done(Answer::Attr(directory()));
         self.says(ToMount::Answer { id: asked.expect("a question"), reply, facts: Vec::new() });
         call
+    }
+
+    /// Finds directory 7 under that name.
+    fn finds(&mut self, dir: Ino) -> CallId {
+        self.looks(dir, Reply::Done(Answer::Attr(directory())))
     }
 
     /// A mount whose kernel was told that directory 7 is `x/a`.
@@ -185,10 +189,7 @@ impl Script {
 
     fn misses_x_a(&mut self) {
         self.out.clear();
-        self.call(look(X));
-        let asked = self.told().into_iter().find_map(|m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None });
-        let reply = Reply::Failed(Errno::ENOENT);
-        self.says(ToMount::Answer { id: asked.expect("a question"), reply, facts: Vec::new() });
+        self.looks(X, Reply::Failed(Errno::ENOENT));
     }
 
     /// Returns the directory that the kernel takes for removed after this reply to the second command.

@@ -216,8 +216,9 @@ fn a_rename_that_waits_through_a_loss_replaces_no_good_file() {
     assert_eq!(fs::read(b.path("published")).unwrap(), b"good");
 }
 
-#[test]
-fn a_lost_removal_leaves_a_usable_directory_and_a_lost_write_is_reported_above_an_older_name() {
+/// Loses a write to `stage/file`, which once had a newer name too, and the removal of `dir`. Then `check` gets the folder
+/// of both, on the holder and on another mount.
+fn after_a_lost_write_and_removal(check: fn(&Path, &Path)) {
     if ran_alone() {
         return;
     }
@@ -244,11 +245,21 @@ fn a_lost_removal_leaves_a_usable_directory_and_a_lost_write_is_reported_above_a
         told.recv().unwrap().unwrap();
         None
     });
-    let here = a.path(&top);
-    fs::write(b.path(&top).join("dir/theirs"), "").unwrap();
-    eventually("the mount has a new session", PATIENCE, || fs::metadata(here.join("dir")).ok());
-    assert!(fails(File::open(here.join("stage")).unwrap().sync_all()));
-    assert_eq!(sh(&here.join("dir"), "mkdir own; ls"), "own\ntheirs\n");
+    eventually("the mount has a new session", PATIENCE, || fs::metadata(a.path(&top).join("dir")).ok());
+    check(&a.path(&top), &b.path(&top));
+}
+
+#[test]
+fn a_lost_removal_leaves_a_usable_directory() {
+    after_a_lost_write_and_removal(|here, there| {
+        fs::write(there.join("dir/theirs"), "").unwrap();
+        assert_eq!(sh(&here.join("dir"), "mkdir own; ls"), "own\ntheirs\n");
+    });
+}
+
+#[test]
+fn a_lost_write_is_reported_above_an_older_name() {
+    after_a_lost_write_and_removal(|here, _| assert!(fails(File::open(here.join("stage")).unwrap().sync_all())));
 }
 
 #[test]
