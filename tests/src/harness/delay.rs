@@ -1,12 +1,15 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::channel;
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// A slow way to an address: bytes that go in come out this much later, in each direction.
 pub struct Delay {
     address: SocketAddr,
+    /// The listener has a reference to this, and so has each thread that delivers bytes.
+    carriers: Weak<()>,
 }
 
 impl Delay {
@@ -19,27 +22,33 @@ impl Delay {
     pub fn at(host: &str, target: &str, each_way: Duration) -> Delay {
         let listener = TcpListener::bind((host, 0)).expect("a free port");
         let address = listener.local_addr().expect("its address");
-        let target = target.to_owned();
+        let (target, listening) = (target.to_owned(), Arc::new(()));
+        let carriers = Arc::downgrade(&listening);
         thread::spawn(move || {
             for near in listener.incoming().flatten() {
                 // If the target cannot be reached, the connection ends at once: to delay that would show nothing more.
                 let Ok(far) = TcpStream::connect(&target) else { continue };
                 let ends = [&near, &far].map(|stream| stream.set_nodelay(true).and_then(|()| stream.try_clone()));
                 if let [Ok(near_again), Ok(far_again)] = ends {
-                    carry(near, far, each_way);
-                    carry(far_again, near_again, each_way);
+                    carry(near, far, each_way, listening.clone());
+                    carry(far_again, near_again, each_way, listening.clone());
                 }
             }
         });
-        Delay { address }
+        Delay { address, carriers }
     }
 
     pub fn address(&self) -> String {
         self.address.to_string()
     }
+
+    /// Whether all connections have ended, and nothing is on its way any more.
+    pub fn is_idle(&self) -> bool {
+        self.carriers.strong_count() <= 1
+    }
 }
 
-fn carry(mut from: TcpStream, mut to: TcpStream, delay: Duration) {
+fn carry(mut from: TcpStream, mut to: TcpStream, delay: Duration, carrier: Arc<()>) {
     let (sent, due) = channel::<(Instant, Vec<u8>)>();
     thread::spawn(move || {
         let mut buffer = vec![0; 64 * 1024];
@@ -58,5 +67,6 @@ fn carry(mut from: TcpStream, mut to: TcpStream, delay: Duration) {
             }
         }
         let _gone_already = to.shutdown(std::net::Shutdown::Both);
+        drop(carrier);
     });
 }

@@ -79,7 +79,7 @@ impl Sides for Hands {
 
     fn bring(&self, on: Side, path: &[u8], thing: &Thing, how @ (_, may_grow): (bool, bool)) -> Outcome<Brought> {
         match on {
-            Side::Here => Ok(self.there.fetch(&self.here, path, thing, may_grow)?.map(Brought::Hidden)),
+            Side::Here => self.there.fetch(&self.here, path, thing, may_grow),
             Side::There => self.there.send(&self.here, path, thing, how),
         }
     }
@@ -135,32 +135,29 @@ pub(super) trait Sides: Sync {
 
     fn copy(&self, on: Side, path: &[u8], thing: &Thing, old: Option<&Thing>, may_grow: bool) -> Outcome<Thing> {
         let location = self.on(on);
-        let made = match &thing.body {
-            Body::File { .. } => match self.bring(on, path, thing, (old.is_none(), may_grow))? {
-                Ok(Brought::Named(now)) => return Ok(Ok(now)),
-                Ok(Brought::Hidden(made)) => made,
-                Err(overtaken) => return Ok(Err(overtaken)),
-            },
-            Body::Folder | Body::MountPoint if old.is_none() => return make_folder(location, path, thing.mode),
+        let brought = match &thing.body {
+            Body::File { .. } => self.bring(on, path, thing, (old.is_none(), may_grow))?,
+            // No folder is made under a hidden name. If a kill left it there, nothing in it would be kept in step.
             Body::Folder | Body::MountPoint => {
-                let to = staged(path);
-                location.make_folder(&to, thing.mode)?;
-                to
+                return match old.map_or(Ok(Ok(())), |old| self.names(on).remove(path, old))? {
+                    Ok(()) => make_folder(location, path, thing.mode),
+                    Err(overtaken) => Ok(Err(overtaken)),
+                };
             }
             Body::Link(target) => {
                 let to = staged(path);
                 location.make_link(&to, target)?;
-                to
+                location.look(&to)?.map(|link| (to, link)).ok_or(Overtaken)
             }
         };
-        // The new thing is looked at while its name is hidden: nobody else can have changed it yet.
-        let Some(now) = location.look(&made)? else { return Ok(Err(Overtaken)) };
+        let Ok((made, now)) = brought else { return Ok(Err(Overtaken)) };
         let outcome = match old {
             Some(old) => self.names(on).replace(made, &now, path, old)?,
+            None if made == path => Ok(()),
             None => {
                 let outcome = self.names(on).rename(&made, path, None);
                 if !matches!(outcome, Ok(Ok(()))) {
-                    let _gone = location.remove(&made, thing.is_folder());
+                    let _gone = location.remove(&made, false);
                 }
                 outcome?
             }

@@ -7,7 +7,7 @@ use super::journal::Journal;
 use super::late::Late;
 use super::location::{Discard, Location, errno};
 use super::marks::Marks;
-use super::place::{Place, open_itself};
+use super::place::{Draft, Place, open_itself};
 use super::plan::{Below, Body, Side, Thing};
 use super::rules::Rules;
 use baton_core::meta::ops::RenameHow;
@@ -62,6 +62,17 @@ impl Here {
         Ok(Some(file))
     }
 
+    /// Gives a fetched file its hidden name. Returns the file as it was before a program could change it.
+    pub(super) fn publish(&self, fetched: &Draft, path: &[u8]) -> io::Result<Option<Thing>> {
+        let place = self.place(path)?;
+        self.marks.learn(&fetched.file)?;
+        let before = fetched.file.metadata()?;
+        let thing = self.thing(&before, place.path())?;
+        place.publish(fetched)?;
+        self.marks.touched(&before, &fetched.file.metadata()?)?;
+        Ok(thing)
+    }
+
     /// Gives new names to files that programs wrote to after the files were replaced or removed. With `all`, files that
     /// may still be written to are included. Returns the old names, each with the new one.
     pub(super) fn keep_late(&self, all: bool) -> Result<Vec<(Below, Below)>, Why> {
@@ -83,12 +94,11 @@ impl Here {
         let (made, about) = (staged(name), file.metadata()?);
         let mut copy = self.place(&made)?.create()?;
         file.rewind()?;
-        io::copy(&mut file, &mut copy)?;
+        io::copy(&mut file, &mut copy.file)?;
         // The copy belongs to this user, so it must not get another user's setuid bit.
-        copy.set_permissions(Permissions::from_mode(about.mode() & 0o777))?;
-        copy.set_modified(about.modified()?)?;
-        copy.sync_data()?;
-        self.place(&made)?.link(&copy)?;
+        copy.file.set_permissions(Permissions::from_mode(about.mode() & 0o777))?;
+        copy.file.set_modified(about.modified()?)?;
+        self.place(&made)?.publish(&copy)?;
         let time = about.mtime().saturating_mul(1_000_000_000);
         for beside in names_beside(name, Side::Here, None, time) {
             match self.rename(&made, &beside, RenameHow::NoReplace) {

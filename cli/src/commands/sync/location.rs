@@ -43,13 +43,8 @@ pub(super) enum Discard {
     Missing,
 }
 
-/// A file that was brought to the other side.
-pub(super) enum Brought {
-    /// The file has its name already.
-    Named(Thing),
-    /// The file is at this hidden path.
-    Hidden(Below),
-}
+/// A thing that was made on one side, and its path there: a hidden one, or the final one already.
+pub(super) type Brought = (Below, Thing);
 
 /// The sign that somebody changed a thing since the last look at it, so that another look is needed.
 pub(super) struct Overtaken;

@@ -10,7 +10,7 @@ use std::fs::{self, File, Metadata, Permissions};
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 const STEP: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
@@ -19,6 +19,12 @@ const STEP: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC
 pub(super) struct Place {
     folder: OwnedFd,
     path: PathBuf,
+}
+
+/// A local file that is being written.
+pub(super) struct Draft {
+    pub(super) file: File,
+    has_name: bool,
 }
 
 impl Place {
@@ -42,23 +48,24 @@ impl Place {
         open_itself(&self.path, flags)
     }
 
-    /// Creates a file that only this user can read. It has no name before [`Self::link`], so no program can take it
+    /// Creates a file that only this user can read. It has no name before [`Self::publish`], so no program can take it
     /// while it is incomplete. A file system without such files gives it the name at once.
-    pub(super) fn create(&self) -> io::Result<File> {
+    pub(super) fn create(&self) -> io::Result<Draft> {
         let (flags, mode) = (OFlags::RDWR | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR);
-        let file = match openat(&self.folder, ".", flags | OFlags::TMPFILE, mode) {
-            Err(Errno::OPNOTSUPP) => open(&self.path, flags | OFlags::CREATE | OFlags::EXCL, mode),
-            outcome => outcome,
+        let (file, has_name) = match openat(&self.folder, ".", flags | OFlags::TMPFILE, mode) {
+            Err(Errno::OPNOTSUPP) => (open(&self.path, flags | OFlags::CREATE | OFlags::EXCL, mode)?, true),
+            file => (file?, false),
         };
-        Ok(file?.into())
+        Ok(Draft { file: file.into(), has_name })
     }
 
-    /// Gives this name to a file from [`Self::create`], unless it has one.
-    pub(super) fn link(&self, file: &File) -> io::Result<()> {
-        if file.metadata()?.nlink() == 0 {
+    /// Gives this name to a complete file, and waits until its bytes and its inode are on the disk. After a power cut,
+    /// an empty file would pass for a change, and one with no links for a removal.
+    pub(super) fn publish(&self, Draft { file, has_name }: &Draft) -> io::Result<()> {
+        if !has_name {
             linkat(CWD, path_of(file), CWD, &self.path, AtFlags::SYMLINK_FOLLOW)?;
         }
-        Ok(())
+        file.sync_all()
     }
 
     /// Returns the metadata of the object itself, and not of the target of a link.

@@ -109,11 +109,15 @@ impl There {
     fn keep_content(&self, name: &[u8], file: &OpenFile<'_>) -> Result<Below, Why> {
         let mut content = tempfile::tempfile()?;
         file.read_into(0, &mut content, |_| {})?;
-        let mode = file.attr.mode & 0o777;
+        let (mode, written) = (file.attr.mode & 0o777, self.tree().attr_of(file.attr.ino)?.mtime);
         for beside in names_beside(name, Side::There, None, 0) {
             content.rewind()?;
             let (dir, name) = self.location(&beside)?;
-            match self.tree().store_stream((dir, &name), mode, RenameHow::NoReplace, &content, |_| {}) {
+            let stored = match read_short(&content)? {
+                Some(data) => self.create_whole(&beside, (mode, written), &data).map(drop),
+                None => self.tree().store_stream((dir, &name), mode, RenameHow::NoReplace, &content, |_| {}),
+            };
+            match stored {
                 Err(why) if errno(&why) == Some(Errno::EEXIST) => {}
                 outcome => return outcome.map(|()| beside),
             }
@@ -264,62 +268,61 @@ impl There {
     ) -> Outcome<Brought> {
         let Some(file) = here.open(path, thing)? else { return Ok(Err(Overtaken)) };
         let is_good = || Ok::<_, Why>(may_grow || here.look(path)?.is_some_and(|now| !now.differs(thing)));
-        let (hidden, how) = (staged(path), (thing.mode, Stamp::from_nanos(thing.time.into())));
-
-        // A short file takes one command, so no program ever sees it incomplete.
+        let attributes = (thing.mode, Stamp::from_nanos(thing.time.into()));
         if let Some(data) = read_short(&file)? {
             if !is_good()? {
                 return Ok(Err(Overtaken));
             }
-            let to = if is_new { path } else { &hidden };
-            return match self.in_folder(to, |dir, name| self.tree().create_whole(dir, name, how, data.clone())) {
+            let to = if is_new { path.to_vec() } else { staged(path) };
+            return match self.create_whole(&to, attributes, &data) {
                 Err(why) if matches!(errno(&why), Some(Errno::EEXIST | Errno::ENOENT)) => Ok(Err(Overtaken)),
-                Ok(_) if !is_new => Ok(Ok(Brought::Hidden(hidden))),
-                made => Ok(self.thing(&made?)?.map(Brought::Named).ok_or(Overtaken)),
+                made => Ok(self.thing(&made?)?.map(|sent| (to, sent)).ok_or(Overtaken)),
             };
         }
 
         // If the transfer of a long file broke off, it goes on where it was.
         let part = part_name(Some(&name_of(path)?), (here.at(path), thing.id, thing.time, here.marks.sum(thing.id)));
-        let (dir, name) = self.location(&hidden)?;
-        match self.tree().store((dir, &name), &part, &file, how, |_| {}) {
+        let to = staged(path);
+        let (dir, name) = self.location(&to)?;
+        match self.tree().store((dir, &name), &part, &file, attributes, |_| {}) {
             Err(why) if errno(&why) == Some(Errno::ESTALE) => return Ok(Err(Overtaken)),
             stored => stored?,
         }
         if is_good()? {
-            return Ok(Ok(Brought::Hidden(hidden)));
+            return Ok(self.look(&to)?.map(|sent| (to, sent)).ok_or(Overtaken));
         }
-        let _gone = self.remove(&hidden, false);
+        let _gone = self.remove(&to, false);
         Ok(Err(Overtaken))
     }
 
+    /// Creates a short file with one command, so that no program ever sees it incomplete.
+    fn create_whole(&self, path: &[u8], attributes: (u16, Stamp), data: &Bytes) -> Result<Attr, Why> {
+        self.in_folder(path, |dir, name| self.tree().create_whole(dir, name, attributes, data.clone()))
+    }
+
     /// Fetches a file into the local folder, under a name that nobody else has.
-    pub(super) fn fetch(&self, here: &Here, path: &[u8], thing: &Thing, may_grow: bool) -> Outcome<Below> {
+    pub(super) fn fetch(&self, here: &Here, path: &[u8], thing: &Thing, may_grow: bool) -> Outcome<Brought> {
         let to = staged(path);
         let fetched = self.fetch_to(here, &to, thing, may_grow);
-        if !matches!(fetched, Ok(Ok(()))) {
+        if !matches!(fetched, Ok(Ok(_))) {
             let _gone = here.remove(&to, false);
         }
         match fetched {
             Err(why) if matches!(errno(&why), Some(Errno::ENOENT | Errno::ESTALE)) => Ok(Err(Overtaken)),
-            fetched => Ok(fetched?.map(|()| to)),
+            fetched => Ok(fetched?.map(|now| (to, now))),
         }
     }
 
-    fn fetch_to(&self, here: &Here, to: &[u8], thing: &Thing, may_grow: bool) -> Outcome<()> {
+    fn fetch_to(&self, here: &Here, to: &[u8], thing: &Thing, may_grow: bool) -> Outcome<Thing> {
         let file = self.tree().open(Ino(thing.id))?;
         let mut into = here.place(to)?.create()?;
-        file.read_into(0, &mut into, |_| {})?;
+        file.read_into(0, &mut into.file, |_| {})?;
         if !may_grow && (!file.is_unchanged()? || file.attr.content.0 as i64 != mark(thing)) {
             return Ok(Err(Overtaken));
         }
-        into.set_permissions(Permissions::from_mode(thing.mode.into()))?;
-        into.set_modified(moment(thing.time))?;
-        // Without this, a failure of the machine could leave an empty file, which would count as a change.
-        into.sync_data()?;
-        here.place(to)?.link(&into)?;
-        here.marks.learn(&into)?;
-        Ok(Ok(()))
+        into.file.set_permissions(Permissions::from_mode(thing.mode.into()))?;
+        into.file.set_modified(moment(thing.time))?;
+        Ok(here.publish(&into, to)?.ok_or(Overtaken))
     }
 
     /// Whether a file in the tree has the same bytes as a local one.

@@ -70,9 +70,9 @@ impl Kept {
     }
 
     /// Starts `baton sync` behind a slow link, so that a test can act between two of its moves.
-    fn begin_far(&self) -> Process {
-        let leader = self.cluster.address(self.cluster.leader());
-        self.begin_at(&Delay::to(leader, Duration::from_millis(150)).address(), &[])
+    fn begin_far(&self) -> (Process, Delay) {
+        let link = Delay::to(self.cluster.address(self.cluster.leader()), Duration::from_millis(150));
+        (self.begin_at(&link.address(), &[]), link)
     }
 
     fn begin_at(&self, addresses: &str, options: &[&str]) -> Process {
@@ -277,17 +277,21 @@ fn a_folder_that_is_gone_empties_nothing() {
 }
 
 /// Leaves a change of `d/f` in the tree under a hidden name. A file is hidden for a moment before it is removed. Over a
-/// slow link, that moment is long enough to kill the run.
+/// slow link, that moment is usually long enough to kill the run.
 fn with_a_hidden_change() -> Kept {
     let kept = Kept::new();
-    sh(&kept.here, "mkdir d; echo old > d/f");
-    kept.once(&[]);
-    let mut open = OpenOptions::new().append(true).open(kept.there.join("d/f")).unwrap();
-    sh(&kept.here, "rm d/f");
-    let mut sync = kept.begin_far();
-    catch("the file is hidden", SOON, || hidden_in(&kept.there));
-    sync.kill();
-    open.write_all(b"new\n").unwrap();
+    eventually("a run is killed before it removes a hidden file", 6 * SOON, || {
+        sh(&kept.here, "mkdir -p d; echo old > d/f");
+        kept.once(&[]);
+        let mut open = OpenOptions::new().append(true).open(kept.there.join("d/f")).unwrap();
+        sh(&kept.here, "rm d/f");
+        let (mut sync, link) = kept.begin_far();
+        catch("the file loses its name", SOON, || (!kept.there.join("d/f").exists()).then_some(()));
+        sync.kill();
+        eventually("the link has delivered everything", SOON, || link.is_idle().then_some(()));
+        open.write_all(b"new\n").and_then(|()| open.sync_all()).unwrap();
+        hidden_in(&kept.there)
+    });
     kept
 }
 
@@ -309,14 +313,14 @@ fn a_hidden_change_comes_back_though_its_folder_was_away_during_the_search() {
     eventually("the change has its name again", SOON, is_back);
 }
 
-/// Changes a file on one side. A program on the other side renames the first hidden file that it sees, and writes to it.
+/// Changes a file on the first side. A program on the second one renames the hidden file if it sees one, and writes to it.
 fn a_program_keeps_the_hidden_file_that_it_takes(sides: fn(&Kept) -> [&PathBuf; 2]) {
     let kept = Kept::new();
     let [from, to] = sides(&kept);
     sh(from, "echo old > f");
     kept.once(&[]);
     sh(from, "echo new > f");
-    let mut sync = kept.begin_far();
+    let (mut sync, _link) = kept.begin_far();
     let has_come = || std::fs::read(to.join("f")).is_ok_and(|text| text == b"new\n");
     let hidden =
         catch("the file is on its way", SOON, || hidden_in(to).map(Some).or_else(|| has_come().then_some(None)));
@@ -337,6 +341,21 @@ fn a_fetch_overwrites_nothing_in_a_hidden_file_that_a_program_has_taken() {
 #[test]
 fn a_short_upload_overwrites_nothing_in_a_hidden_file_that_a_program_has_taken() {
     a_program_keeps_the_hidden_file_that_it_takes(|kept| [&kept.here, &kept.there]);
+}
+
+#[test]
+fn a_short_late_write_in_the_tree_is_saved_without_a_hidden_file() {
+    let kept = Kept::new();
+    sh(&kept.here, "echo old > f");
+    kept.once(&[]);
+    let mut open = OpenOptions::new().append(true).open(kept.there.join("f")).unwrap();
+    sh(&kept.here, "rm f");
+    let _far = kept.begin_far();
+    catch("the file has no name", SOON, || open.metadata().ok().filter(|about| about.nlink() == 0));
+    open.write_all(b"late\n").unwrap();
+    let saved = catch("the write is saved", SOON, || listed_paths(&kept.there).into_iter().nth(1));
+    assert!(!is_hidden(&saved), "{saved:?}");
+    assert_eq!(std::fs::read_to_string(saved).unwrap(), "old\nlate\n");
 }
 
 /// The network may still carry what a killed run had sent.
@@ -525,10 +544,12 @@ fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_no
 fn fetched_names_are_on_the_disk_when_they_count_as_in_step() {
     let Some(disk) = ThinDisk::new() else { return };
     let kept = Kept { here: disk.path().to_owned(), ..Kept::new() };
-    sh(&kept.there, "mkdir folder; echo text > folder/file");
+    // The last inodes lie in other blocks than their folder's, so its sync does not save them.
+    sh(&kept.there, "mkdir folder; for n in $(seq 40); do echo text > folder/$n; done");
     kept.once(&[]);
-    let said = sh(&kept.there, &format!("debugfs -c -R 'cat /folder/file' {}", disk.image().display()));
-    assert_eq!(said, "text\n");
+    let cut = folder("cut");
+    sh(&cut, &format!("cp {} image; e2fsck -fy image || test $? = 1", disk.image().display()));
+    assert_eq!(sh(&cut, "debugfs -R 'rdump /folder .' image; cat folder/*"), "text\n".repeat(40));
 }
 
 /// A mount of another cluster serves as the local file system, because it has no `O_TMPFILE`.

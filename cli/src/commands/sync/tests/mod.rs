@@ -74,6 +74,8 @@ fn finish(world: &Shared, mut engine: Engine<Both>, case: u64) {
     let lost = Vec::from_iter(world.written.iter().filter(|text| !here.values().flatten().any(|has| has == *text)));
     assert!(here == there, "{}\ncase {case}: the sides differ\n{here:?}\n{there:?}", world.log.join("\n"));
     assert!(lost.is_empty(), "{}\ncase {case}: {lost:?} are lost", world.log.join("\n"));
+    let hidden = Side::BOTH.map(|side| world.on(side).iter().any(|(path, thing)| is_part(path) && thing.is_folder()));
+    assert_eq!(hidden, [false; 2], "{}\ncase {case}: a hidden folder is left", world.log.join("\n"));
 }
 
 fn listed(world: &mut World, side: Side) -> BTreeMap<String, Option<String>> {

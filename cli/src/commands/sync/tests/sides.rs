@@ -229,14 +229,16 @@ impl Sides for Both {
         let text = world.lock().text(on.other(), path);
         let (Some(text), true) = (text, is_it(self.on(on.other()).look(path)?)) else { return Ok(Err(Overtaken)) };
         let folder = if on == Side::Here { &self.here } else { &self.there };
+        let mut copy = None;
         folder.change(format!("gets {text} as {}", show(&made)), |world| {
             if !world.is_folder(on, parent(&made)) {
                 return Err(Errno::ENOENT);
             }
             world.write(on, &made, text);
             world.on(on).get_mut(&made).unwrap().time = thing.time;
+            copy = world.on(on).get(&made).cloned();
             Ok(())
         })?;
-        Ok(Ok(Brought::Hidden(made)))
+        Ok(copy.map(|copy| (made, copy)).ok_or(Overtaken))
     }
 }
