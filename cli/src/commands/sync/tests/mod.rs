@@ -131,6 +131,22 @@ fn a_step_of_a_killed_run_is_not_taken_for_somebodys_change() {
     }
 }
 
+#[test]
+fn a_folder_replaces_a_file_wherever_the_run_is_killed() {
+    for case in 1..20 {
+        let (world, mut first) = in_step(0);
+        first.sides.on(Side::Here).remove(b"d/a", false).unwrap();
+        first.sides.on(Side::Here).make_folder(b"d/a", 0o755).unwrap();
+        first.changed_here(b"d/a").unwrap();
+        world.lock().lives_for = case as usize;
+        let _killed = first.work();
+        let mut next = engine(&world, usize::MAX);
+        next.start().unwrap();
+        finish(&world, next, case);
+        assert!(world.lock().is_folder(Side::There, b"d/a"), "{case}");
+    }
+}
+
 /// Returns a new run, whose journal names a hidden change of `d/a`.
 fn after_hiding(world: &Shared, earlier: &Engine<Both>, on: Side) -> Engine<Both> {
     let hidden = Hidden { on, at: staged(b"d/a"), name: b"d/a".into(), known: Vec::new() };
