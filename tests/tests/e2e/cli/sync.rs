@@ -345,14 +345,23 @@ fn a_short_upload_overwrites_nothing_in_a_hidden_file_that_a_program_has_taken()
 
 #[test]
 fn a_short_late_write_in_the_tree_is_saved_without_a_hidden_file() {
-    let kept = Kept::new();
-    sh(&kept.here, "echo old > f");
-    kept.once(&[]);
-    let mut open = OpenOptions::new().append(true).open(kept.there.join("f")).unwrap();
-    sh(&kept.here, "rm f");
-    let _far = kept.begin_far();
-    catch("the file has no name", SOON, || open.metadata().ok().filter(|about| about.nlink() == 0));
-    open.write_all(b"late\n").unwrap();
+    let (_far, kept) = eventually("a write comes within two seconds of the removal", 6 * SOON, || {
+        let kept = Kept::new();
+        sh(&kept.here, "echo old > f");
+        kept.once(&[]);
+        let mut open = OpenOptions::new().append(true).open(kept.there.join("f")).unwrap();
+        sh(&kept.here, "rm f");
+        let mut had_name = Instant::now();
+        let far = kept.begin_far();
+        catch("the file has no name", SOON, || {
+            let (asked, has_name) = (Instant::now(), open.metadata().unwrap().nlink() > 0);
+            had_name = if has_name { asked } else { had_name };
+            (!has_name).then_some(())
+        });
+        let is_written = open.write_all(b"late\n").is_ok();
+        drop(open);
+        (is_written && had_name.elapsed() < Duration::from_secs(2)).then_some((far, kept))
+    });
     let saved = catch("the write is saved", SOON, || listed_paths(&kept.there).into_iter().nth(1));
     assert!(!is_hidden(&saved), "{saved:?}");
     assert_eq!(std::fs::read_to_string(saved).unwrap(), "old\nlate\n");
