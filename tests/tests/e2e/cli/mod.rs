@@ -7,6 +7,5 @@ mod mounting;
 mod overview;
 mod replacing;
 mod sync;
-mod sync_disks;
 mod terminal;
 mod watch;

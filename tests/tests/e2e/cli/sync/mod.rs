@@ -1,19 +1,19 @@
 //! `baton sync`: a local folder and one in the tree are in step. Requirements D2 and E1.
 
+mod disks;
+mod hidden;
+mod random;
+
 use baton_core::mount::Patience;
 use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::{Tree, is_part};
 use baton_fs_mount::{Client, ClientOptions, GrpcLink, GrpcOptions, Moves, end_session};
 use baton_tests::harness::load::until_once_within;
 use baton_tests::harness::{
-    Cluster, Delay, Dice, Mount, Net, Process, ThinDisk, baton, catch, eventually, eventually_ok, folder, go_first,
-    need_fuse, number_from_env, operator, sh, sized,
+    Cluster, Delay, Mount, Net, Process, ThinDisk, baton, eventually, eventually_ok, folder, go_first, need_fuse,
+    operator, sh,
 };
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::process::Signal;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{FileType, OpenOptions};
-use std::io::{Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -112,8 +112,14 @@ fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| is_part(name.as_encoded_bytes()))
 }
 
-fn hidden_in(folder: &Path) -> Option<PathBuf> {
-    listed_paths(folder).into_iter().find(|path| is_hidden(path))
+fn listed_paths(folder: &Path) -> Vec<PathBuf> {
+    let mut found = vec![folder.to_owned()];
+    let mut at = 0;
+    while let Some(path) = found.get(at).cloned() {
+        found.extend(std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path()));
+        at += 1;
+    }
+    found
 }
 
 /// Returns everything below a folder: names, permissions, links, and the bytes of files. The hidden files of transfers
@@ -129,7 +135,6 @@ fn listed(folder: &Path) -> Vec<String> {
             let what = if about.is_symlink() {
                 format!("-> {}", std::fs::read_link(&path).unwrap_or_default().display())
             } else {
-                use std::os::unix::fs::MetadataExt;
                 let bytes = std::fs::read(&path).unwrap_or_default();
                 format!("{:o} {}", about.mode(), String::from_utf8_lossy(&bytes))
             };
@@ -276,97 +281,6 @@ fn a_folder_that_is_gone_empties_nothing() {
     assert_eq!(sh(&kept.here, "cat a b"), "1\n2\n");
 }
 
-/// Leaves a change of `d/f` in the tree under a hidden name. A file is hidden for a moment before it is removed. Over a
-/// slow link, that moment is usually long enough to kill the run.
-fn with_a_hidden_change() -> Kept {
-    let kept = Kept::new();
-    eventually("a run is killed before it removes a hidden file", 6 * SOON, || {
-        sh(&kept.here, "mkdir -p d; echo old > d/f");
-        kept.once(&[]);
-        let mut open = OpenOptions::new().append(true).open(kept.there.join("d/f")).unwrap();
-        sh(&kept.here, "rm d/f");
-        let (mut sync, link) = kept.begin_far();
-        catch("the file loses its name", SOON, || (!kept.there.join("d/f").exists()).then_some(()));
-        sync.kill();
-        eventually("the link has delivered everything", SOON, || link.is_idle().then_some(()));
-        open.write_all(b"new\n").and_then(|()| open.sync_all()).unwrap();
-        hidden_in(&kept.there)
-    });
-    kept
-}
-
-#[test]
-fn a_change_that_a_killed_run_had_hidden_comes_back_though_its_folder_was_renamed() {
-    let kept = with_a_hidden_change();
-    sh(&kept.there, "mv d e");
-    kept.once(&[]);
-    assert_eq!(sh(&kept.here, "cat e/f"), "old\nnew\n");
-}
-
-#[test]
-fn a_hidden_change_comes_back_though_its_folder_was_away_during_the_search() {
-    let kept = with_a_hidden_change();
-    sh(&kept.there, "mv d ../away");
-    let _sync = kept.start(&[]);
-    sh(&kept.there, "mv ../away e");
-    let is_back = || std::fs::read_to_string(kept.here.join("e/f")).ok().filter(|text| text == "old\nnew\n");
-    eventually("the change has its name again", SOON, is_back);
-}
-
-/// Changes a file on the first side. A program on the second one renames the hidden file if it sees one, and writes to it.
-fn a_program_keeps_the_hidden_file_that_it_takes(sides: fn(&Kept) -> [&PathBuf; 2]) {
-    let kept = Kept::new();
-    let [from, to] = sides(&kept);
-    sh(from, "echo old > f");
-    kept.once(&[]);
-    sh(from, "echo new > f");
-    let (mut sync, _link) = kept.begin_far();
-    let has_come = || std::fs::read(to.join("f")).is_ok_and(|text| text == b"new\n");
-    let hidden =
-        catch("the file is on its way", SOON, || hidden_in(to).map(Some).or_else(|| has_come().then_some(None)));
-    sync.signal(Signal::STOP);
-    let has_taken = hidden.is_some_and(|hidden| std::fs::rename(hidden, to.join("taken")).is_ok());
-    std::fs::write(to.join("taken"), "mine\n").unwrap();
-    sync.signal(Signal::CONT);
-    sync.wait_for_line("in step", Duration::from_secs(60));
-    eventually_ok(SOON, || kept.are_same());
-    assert_eq!(sh(from, "cat f taken"), "new\nmine\n", "has taken a hidden file: {has_taken}");
-}
-
-#[test]
-fn a_fetch_overwrites_nothing_in_a_hidden_file_that_a_program_has_taken() {
-    a_program_keeps_the_hidden_file_that_it_takes(|kept| [&kept.there, &kept.here]);
-}
-
-#[test]
-fn a_short_upload_overwrites_nothing_in_a_hidden_file_that_a_program_has_taken() {
-    a_program_keeps_the_hidden_file_that_it_takes(|kept| [&kept.here, &kept.there]);
-}
-
-#[test]
-fn a_short_late_write_in_the_tree_is_saved_without_a_hidden_file() {
-    let (_far, kept) = eventually("a write comes within two seconds of the removal", 6 * SOON, || {
-        let kept = Kept::new();
-        sh(&kept.here, "echo old > f");
-        kept.once(&[]);
-        let mut open = OpenOptions::new().append(true).open(kept.there.join("f")).unwrap();
-        sh(&kept.here, "rm f");
-        let mut had_name = Instant::now();
-        let far = kept.begin_far();
-        catch("the file has no name", SOON, || {
-            let (asked, has_name) = (Instant::now(), open.metadata().unwrap().nlink() > 0);
-            had_name = if has_name { asked } else { had_name };
-            (!has_name).then_some(())
-        });
-        let is_written = open.write_all(b"late\n").is_ok();
-        drop(open);
-        (is_written && had_name.elapsed() < Duration::from_secs(2)).then_some((far, kept))
-    });
-    let saved = catch("the write is saved", SOON, || listed_paths(&kept.there).into_iter().nth(1));
-    assert!(!is_hidden(&saved), "{saved:?}");
-    assert_eq!(std::fs::read_to_string(saved).unwrap(), "old\nlate\n");
-}
-
 /// The network may still carry what a killed run had sent.
 #[test]
 fn nothing_is_applied_any_more_in_a_session_that_somebody_ended() {
@@ -392,160 +306,6 @@ fn nothing_is_applied_any_more_in_a_session_that_somebody_ended() {
     }
     assert!(tree.make_dir(Ino::ROOT, &name("late"), 0o755).is_err());
     assert_eq!(sh(cluster.mount().dir(), "ls"), "before\n");
-}
-
-/// Programs that change things at random on both sides, and what of their work has to be there in the end.
-struct Programs {
-    dice: Dice,
-    /// Texts that were written, and neither overwritten nor removed again, each with the path that it was written to.
-    written: BTreeMap<String, PathBuf>,
-    /// Texts that were written to a file that had lost its name since the `open`.
-    late: Vec<String>,
-}
-
-impl Programs {
-    fn change(&mut self, side: &Path, number: usize) {
-        let dice = &mut self.dice;
-        let any = somewhere_below(side, dice, |_| true);
-        let name = somewhere_below(side, dice, FileType::is_dir).join(["a", "b", "c", "d", "e"][dice.below(5)]);
-        match dice.below(10) {
-            0..5 => {
-                let (text, mut old) = (format!("{number} of {}", side.display()), String::new());
-                let outcome = write_over(&name, &text, &mut old);
-                println!("{number}: wrote to {} over {old:?}: {outcome:?}", name.display());
-                self.written.remove(&old);
-                if let Ok(ino) = outcome {
-                    if !name.metadata().is_ok_and(|now| now.ino() == ino) {
-                        self.late.push(text.clone());
-                    }
-                    self.written.insert(text, name);
-                }
-            }
-            5 | 6 => _ = std::fs::create_dir(name),
-            7 | 8 if any != name => {
-                // The exchange stands for a rename, which would put no program's file under a hidden name.
-                let replaces = any.is_file() && name.is_file() && !is_hidden(&any);
-                let how = if replaces { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };
-                let outcome = renameat_with(CWD, &any, CWD, &name, how);
-                println!("{number}: renames {} to {}: {outcome:?}", any.display(), name.display());
-                if replaces && outcome.is_ok() {
-                    self.remove(side, &any, number);
-                }
-            }
-            9 if any.is_file() => self.remove(side, &any, number),
-            _ => {}
-        }
-    }
-
-    /// Gives up the writes to files without a name. `baton sync` holds such a file open for two seconds before it
-    /// saves the text, and does not promise that across a kill (docs/commands).
-    fn sync_was_killed(&mut self) {
-        for text in &self.late {
-            self.written.remove(text);
-        }
-    }
-
-    /// Moves a file out of the folder, and reads it there. After a plain removal nobody could tell which text is gone:
-    /// `baton sync` may have put another file in its place just before.
-    fn remove(&mut self, side: &Path, path: &Path, number: usize) {
-        let outside = side.with_extension(number.to_string());
-        let outcome = std::fs::rename(path, &outside);
-        let texts = texts_in(&outside);
-        println!("{number}: removes {} with {texts:?}: {outcome:?}", path.display());
-        self.written.retain(|text, _| !texts.contains(text));
-        let _gone = std::fs::remove_file(outside);
-    }
-}
-
-/// Gives a file another content, as editors do that keep the file. `old` gets the content that it had. Returns the
-/// inode.
-fn write_over(path: &Path, text: &str, old: &mut String) -> std::io::Result<u64> {
-    let mut file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
-    file.read_to_string(old)?;
-    file.set_len(0)?;
-    std::io::Seek::rewind(&mut file)?;
-    file.write_all(text.as_bytes())?;
-    Ok(file.metadata()?.ino())
-}
-
-/// Goes down from a folder at random, by entries of some kinds. To choose among all paths would take a walk of the
-/// whole tree for each change, which is thousands of questions while its folders change.
-fn somewhere_below(folder: &Path, dice: &mut Dice, is_wanted: fn(&FileType) -> bool) -> PathBuf {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let entries: Vec<_> = entries.filter(|entry| entry.file_type().is_ok_and(|kind| is_wanted(&kind))).collect();
-    match entries.get(dice.below(entries.len() + 1)) {
-        Some(entry) => somewhere_below(&entry.path(), dice, is_wanted),
-        None => folder.to_owned(),
-    }
-}
-
-fn texts_in(path: &Path) -> BTreeSet<String> {
-    listed_paths(path).iter().filter_map(|path| std::fs::read_to_string(path).ok()).collect()
-}
-
-fn listed_paths(folder: &Path) -> Vec<PathBuf> {
-    let mut found = vec![folder.to_owned()];
-    let mut at = 0;
-    while let Some(path) = found.get(at).cloned() {
-        found.extend(std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path()));
-        at += 1;
-    }
-    found
-}
-
-/// While both sides change at random, the leader is killed and comes back, `baton sync` is cut off from all nodes, and it is killed itself,
-/// the second time while it is cut off.
-#[test]
-fn random_changes_on_both_sides_end_in_the_same_though_the_network_is_cut_and_nodes_and_sync_are_killed() {
-    /// Long enough that connections are given up.
-    const CUT: Duration = Duration::from_secs(4);
-    let mut kept = Kept::apart();
-    let dice = Dice::new(number_from_env("BATON_SYNC_SEED", 1));
-    let mut programs = Programs { dice, written: BTreeMap::new(), late: Vec::new() };
-    let mut sync = kept.start(&[]);
-    let mut killed = None;
-    for number in (0..1_000).step_by(sized(2, 1)) {
-        let side = if programs.dice.below(2) == 0 { &kept.here } else { &kept.there };
-        programs.change(side, number);
-        std::thread::sleep(Duration::from_millis(programs.dice.below(10) as u64));
-        match number {
-            200 | 600 => {
-                let leader = kept.cluster.leader();
-                kept.cluster.kill(leader);
-                killed = Some(leader);
-            }
-            300 | 700 => kept.cut(),
-            400 | 800 => {
-                std::thread::sleep(CUT);
-                if number == 400 {
-                    kept.heal();
-                }
-                killed.take().into_iter().for_each(|node| kept.cluster.restart(node));
-            }
-            500 | 900 => {
-                sync.kill();
-                println!("the killed run said:\n{}", sync.said());
-                programs.sync_was_killed();
-                kept.heal();
-                sync = kept.begin(&[]);
-            }
-            _ => {}
-        }
-    }
-    eventually_ok(Duration::from_secs(60), || {
-        kept.are_same()?;
-        let all = texts_in(&kept.here);
-        let lost: Vec<_> = programs.written.iter().filter(|(text, _)| !all.contains(*text)).collect();
-        lost.is_empty().then_some(()).ok_or_else(|| format!("nothing is lost, and not {lost:?}\n{}", sync.said()))
-    });
-    println!("{} texts are there, and {} were late", programs.written.len(), programs.late.len());
-    assert!(programs.written.len() > 20, "{:?}", programs.written);
-    sync.signal(Signal::TERM);
-    assert!(sync.wait_for_end(SOON).success(), "{}", sync.said());
-    let again = kept.once(&[]);
-    // The end may have saved a late write on one side.
-    assert!(again.lines().count() <= programs.late.len(), "it stays the same: {again}");
-    assert_eq!(kept.are_same(), Ok(()));
 }
 
 /// After a power cut, a missing name would pass for a removal, and the file would be removed in the tree.
