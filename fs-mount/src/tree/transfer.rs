@@ -145,18 +145,11 @@ impl Tree {
         }
     }
 
-    /// Stores bytes that can be read only once. After a failure, no incomplete file is left.
-    pub fn store_stream(
-        &self,
-        (dir, name): (Ino, &Name),
-        mode: u16,
-        how: RenameHow,
-        source: impl Read,
-        sent: impl FnMut(u64),
-    ) -> Result<(), Why> {
+    /// Creates a file that gets its name when it has all bytes. Fails if the name exists, and leaves no incomplete file.
+    pub fn store_new(&self, (dir, name): (Ino, &Name), mode: u16, source: impl Read) -> Result<(), Why> {
         let part = unique_part_name(Some(name));
-        self.stage((dir, &part), mode, None, source, sent)?;
-        if let Err(errno) = self.rename((dir, &part), (dir, name), how) {
+        self.stage((dir, &part), mode, None, source, |_| {})?;
+        if let Err(errno) = self.rename((dir, &part), (dir, name), RenameHow::NoReplace) {
             let _gone = self.remove(dir, &part, Kind::File);
             return Err(errno.into());
         }

@@ -4,7 +4,6 @@ use crate::failure::Failure;
 use crate::interrupt;
 use crate::say::{complain, say};
 use baton_core::limits::SLICE_MAX;
-use baton_core::meta::ops::RenameHow;
 use baton_core::types::{Errno, Name};
 use baton_fs_mount::tree::{OpenFile, TreePath, Why};
 use clap::Args;
@@ -117,7 +116,7 @@ fn replace(at: &Connected, path: &TreePath, file: &OpenFile<'_>, text: &[u8]) ->
 
 /// Creates a file with this text. Returns whether the name was free.
 fn make(at: &Connected, path: &TreePath, mode: u16, text: &[u8]) -> Result<bool, Why> {
-    match at.tree.store_stream(at.tree.place(path)?, mode, RenameHow::NoReplace, text, |_| {}) {
+    match at.tree.store_new(at.tree.place(path)?, mode, text) {
         Err(Why::Refused(Errno::EEXIST)) => Ok(false),
         stored => stored.map(|()| true),
     }

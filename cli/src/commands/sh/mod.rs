@@ -13,7 +13,6 @@ use crate::cluster::{Cluster, Connected, cannot};
 use crate::failure::Failure;
 use crate::interrupt;
 use crate::say::{complain, say};
-use baton_core::meta::ops::RenameHow;
 use baton_core::types::{Errno, Kind};
 use baton_fs_mount::tree::{TreePath, Why};
 use clap::Args;
@@ -161,7 +160,7 @@ fn write(at: &Connected, path: &OsStr, text: &[u8]) -> Result<(), Failure> {
     let store = || match at.tree.open_file(&path) {
         Err(why) if why.is(Errno::ENOENT) => {
             let place = at.tree.place_for_file(&path)?;
-            at.tree.store_stream(place, new_mode(0o666), RenameHow::NoReplace, text, |_| {}).map(|()| true)
+            at.tree.store_new(place, new_mode(0o666), text).map(|()| true)
         }
         file => Ok(file?.replace(text.to_vec().into())?),
     };

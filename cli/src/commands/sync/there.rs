@@ -94,28 +94,29 @@ impl There {
     }
 
     fn keep_if_written(&self, name: &[u8], file: &OpenFile<'_>) -> Result<Option<Below>, Why> {
-        if file.is_unchanged()? {
+        let now = self.tree().attr_of(file.attr.ino)?;
+        if now.content == file.attr.content {
             return Ok(None);
         }
-        match self.keep_content(name, file) {
+        let mut content = tempfile::tempfile()?;
+        file.read_into(0, &mut content, |_| {})?;
+        let attributes = (file.attr.mode & 0o777, now.mtime);
+        match self.keep_beside(name, attributes, &content) {
             // The file's folder is gone, or something else has its name.
             Err(why) if matches!(errno(&why), Some(Errno::ENOENT | Errno::ENOTDIR)) => {
-                self.keep_content(name_of(name)?.as_bytes(), file).map(Some)
+                self.keep_beside(last_of(name), attributes, &content).map(Some)
             }
             outcome => outcome.map(Some),
         }
     }
 
-    fn keep_content(&self, name: &[u8], file: &OpenFile<'_>) -> Result<Below, Why> {
-        let mut content = tempfile::tempfile()?;
-        file.read_into(0, &mut content, |_| {})?;
-        let (mode, written) = (file.attr.mode & 0o777, self.tree().attr_of(file.attr.ino)?.mtime);
-        for beside in names_beside(name, Side::There, None, 0) {
-            content.rewind()?;
-            let (dir, name) = self.location(&beside)?;
-            let stored = match read_short(&content)? {
-                Some(data) => self.create_whole(&beside, (mode, written), &data).map(drop),
-                None => self.tree().store_stream((dir, &name), mode, RenameHow::NoReplace, &content, |_| {}),
+    /// Stores a local file under the first free name beside `path`, and returns that name.
+    fn keep_beside(&self, path: &[u8], attributes @ (mode, _): (u16, Stamp), mut file: &File) -> Result<Below, Why> {
+        for beside in names_beside(path, Side::There, None, 0) {
+            file.rewind()?;
+            let stored = match read_short(file)? {
+                Some(data) => self.create_whole(&beside, attributes, &data).map(drop),
+                None => self.location(&beside).and_then(|(dir, name)| self.tree().store_new((dir, &name), mode, file)),
             };
             match stored {
                 Err(why) if errno(&why) == Some(Errno::EEXIST) => {}
