@@ -13,10 +13,19 @@ pub struct ThinDisk {
 impl ThinDisk {
     /// Mounts a disk, or returns `None` with the reason printed if the test does not run as root.
     pub fn new() -> Option<ThinDisk> {
+        ThinDisk::with_inodes_of(256)
+    }
+
+    /// Mounts a disk whose inodes have no room for fractions of a second.
+    pub fn with_whole_seconds() -> Option<ThinDisk> {
+        ThinDisk::with_inodes_of(128)
+    }
+
+    fn with_inodes_of(bytes: u32) -> Option<ThinDisk> {
         let (pool, at) = (SmallDisk::new(100)?, folder("thin-disk"));
         // Without a journal, only the data of files is written.
-        let lines = "truncate -s 400M image; mkfs.ext4 -q -b 4096 -O ^has_journal -E lazy_itable_init=0 image";
-        sh(pool.path(), &format!("{lines}; mount -o loop image {}", at.display()));
+        let make = format!("mkfs.ext4 -q -b 4096 -I {bytes} -O ^has_journal -E lazy_itable_init=0 image");
+        sh(pool.path(), &format!("truncate -s 400M image; {make}; mount -o loop image {}", at.display()));
         Some(ThinDisk { at, pool })
     }
 

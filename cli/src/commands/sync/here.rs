@@ -63,11 +63,11 @@ impl Here {
     }
 
     /// Gives a fetched file its hidden name. Returns the file as it was before a program could change it.
-    pub(super) fn publish(&self, fetched: &Draft, path: &[u8]) -> io::Result<Option<Thing>> {
+    pub(super) fn publish(&self, fetched: &Draft, path: &[u8]) -> io::Result<Thing> {
         let place = self.place(path)?;
         self.marks.learn(&fetched.file)?;
         let before = fetched.file.metadata()?;
-        let thing = self.thing(&before, place.path())?;
+        let thing = self.file(&before, || fetched.file.try_clone())?;
         place.publish(fetched)?;
         self.marks.touched(&before, &fetched.file.metadata()?)?;
         Ok(thing)
@@ -172,15 +172,18 @@ impl Here {
         let (time, body) = if about.is_dir() {
             (0, if is_mount_point(at) { Body::MountPoint } else { Body::Folder })
         } else if about.is_file() {
-            let mark = self.marks.of(about, || open_itself(at, OFlags::RDONLY))?;
-            (modified(about), Body::File { size: about.len(), mark })
+            return self.file(about, || open_itself(at, OFlags::RDONLY)).map(Some);
         } else if about.is_symlink() {
             let Some(target) = gone_is_none(fs::read_link(at))? else { return Ok(None) };
             (modified(about), Body::Link(target.into_os_string().into_vec()))
         } else {
             return Ok(None);
         };
-        Ok(Some(Thing { id: identity(about), mode: (about.mode() & 0o777) as u16, time, body }))
+        Ok(Some(thing_of(about, time, body)))
+    }
+
+    fn file(&self, about: &Metadata, open: impl FnOnce() -> io::Result<File>) -> io::Result<Thing> {
+        Ok(thing_of(about, modified(about), Body::File { size: about.len(), mark: self.marks.of(about, open)? }))
     }
 
     /// Removes a hidden file that a killed run left behind. A newer one stays, because another command may be at work
@@ -190,6 +193,10 @@ impl Here {
             let _gone = self.remove(path, false);
         }
     }
+}
+
+fn thing_of(about: &Metadata, time: i64, body: Body) -> Thing {
+    Thing { id: identity(about), mode: (about.mode() & 0o777) as u16, time, body }
 }
 
 fn is_gone(error: &io::Error) -> bool {

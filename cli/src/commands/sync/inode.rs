@@ -8,6 +8,9 @@ use std::time::UNIX_EPOCH;
 /// The longest tick of the kernel's clock, that of 100 Hz, in nanoseconds. Before Linux 6.13, all changes of a file
 /// within one tick have the same time.
 pub(super) const TICK: i64 = 10_000_000;
+const SECOND: i64 = 1_000_000_000;
+/// An odd number whose multiples differ in many bits.
+const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// A state of a file, with the checksum of its bytes and its mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,19 +37,24 @@ impl State {
         (self.size, self.modified) == (other.size, other.modified)
     }
 
-    /// Whether the next write may leave this state as it is. A fetched file has the tree's time, which the kernel does
-    /// not give it again.
-    pub(super) fn may_recur(&self, now: i64) -> bool {
-        self.changed == self.modified && (0..TICK).contains(&now.saturating_sub(self.changed))
+    /// Returns the state to record with bytes that are read after `now`. If the next write may leave the times as they
+    /// are, no later look matches that state. An inode time after the time of modification shows that the clock has moved on.
+    pub(super) fn to_record(self, now: i64) -> State {
+        // FAT keeps times in steps of 2 s, and exFAT in steps of 10 ms.
+        let step = if self.modified % SECOND == 0 { 2 * SECOND } else { TICK };
+        let may_recur = self.changed <= self.modified && now.abs_diff(self.modified) < (step + TICK) as u64;
+        State { changed: if may_recur { i64::MIN } else { self.changed }, ..self }
     }
 
-    /// Returns the mark of bytes without a checksum. `is_edited`: the file had other bytes, perhaps with the same time.
-    pub(super) fn new_mark(&self, is_edited: bool, now: i64) -> i64 {
-        if self.may_recur(now) {
-            // No later look finds this mark again.
-            return -now;
+    /// Returns the mark of a file in this state. `sum` is the checksum of its bytes, if they were read.
+    pub(super) fn mark(&self, known: Option<Known>, sum: Option<u32>) -> i64 {
+        match known {
+            None => self.modified,
+            Some(known) if self.has_size_and_time_of(known.state) && sum == Some(known.sum) => known.mark,
+            Some(known) => [self.modified, self.changed, 1]
+                .into_iter()
+                .fold(known.mark, |mark, part| mark.wrapping_mul(SCATTER as i64).wrapping_add(part)),
         }
-        if is_edited { self.modified.wrapping_add(self.changed) } else { self.modified }
     }
 }
 
@@ -54,7 +62,7 @@ impl State {
 /// gets it as soon as one is removed.
 pub(super) fn identity(about: &Metadata) -> u64 {
     let born = about.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
-    about.ino() ^ born.map_or(0, |born| born.as_nanos() as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15)
+    about.ino() ^ born.map_or(0, |born| born.as_nanos() as u64).wrapping_mul(SCATTER)
 }
 
 pub(super) fn modified(about: &Metadata) -> i64 {
@@ -62,7 +70,7 @@ pub(super) fn modified(about: &Metadata) -> i64 {
 }
 
 fn nanos(secs: i64, nanos: i64) -> i64 {
-    secs.saturating_mul(1_000_000_000).saturating_add(nanos)
+    secs.saturating_mul(SECOND).saturating_add(nanos)
 }
 
 #[cfg(test)]
@@ -70,12 +78,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_changed_just_now_counts_as_changed_at_the_next_look() {
-        let changed = 1_000 * TICK;
-        let mark = |after| State { size: 0, modified: changed, changed }.new_mark(false, changed + after);
-        assert_ne!(mark(1), mark(2));
-        assert_ne!(mark(TICK - 1), mark(TICK));
-        assert_eq!(mark(TICK), changed);
-        assert_eq!(mark(-1), changed, "a time in the future");
+    fn a_state_counts_only_after_the_step_of_its_times() {
+        let counts = |modified, age| {
+            let state = State { size: 0, modified, changed: modified };
+            state.to_record(modified + age) == state
+        };
+        let ages = [-3 * SECOND, 0, TICK, 2 * TICK, 2 * SECOND, 2 * SECOND + TICK];
+        assert_eq!(ages.map(|age| counts(10 * SECOND + TICK, age)), [true, false, false, true, true, true]);
+        assert_eq!(ages.map(|age| counts(10 * SECOND, age)), [true, false, false, false, false, true]);
+        let fetched = State { size: 0, modified: 10 * SECOND, changed: 11 * SECOND };
+        assert_eq!(fetched.to_record(fetched.changed), fetched);
+    }
+
+    #[test]
+    fn edits_with_the_same_times_get_different_marks() {
+        let state = State { size: 1, modified: 0, changed: 0 };
+        let mut known = Known { state, sum: 0, mark: state.mark(None, None) };
+        let mut seen = vec![known.mark];
+        for sum in [1, 0, 1] {
+            known = Known { state, sum, mark: state.mark(Some(known), Some(sum)) };
+            assert!(!seen.contains(&known.mark));
+            seen.push(known.mark);
+        }
     }
 }

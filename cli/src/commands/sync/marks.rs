@@ -9,6 +9,9 @@
 //!   only another inode time   --> read the file --> same checksum: the known mark
 //!   anything else             --> a new mark
 //! ```
+//! A clock moves in steps, so a write may change no time at all. A state that was seen within the step of its last write
+//! is therefore recorded with another inode time, and the next look reads the file.
+//!
 //! Invariant: a file that cannot be read for that counts as changed, so no step removes or replaces it.
 
 use super::inode::{Known, State, identity};
@@ -28,19 +31,16 @@ impl Marks {
     /// Returns the mark of a file. Calls `open` only if the bytes have to decide.
     pub(super) fn of(&self, about: &Metadata, open: impl FnOnce() -> io::Result<File>) -> io::Result<i64> {
         let (id, state, now) = (identity(about), State::of(about), now());
-        let Some(known) = self.0.known(id) else { return Ok(state.new_mark(false, now)) };
+        let Some(known) = self.0.known(id) else { return Ok(state.mark(None, None)) };
         if known.state == state {
             return Ok(known.mark);
         }
         let is_it = |file: &File| file.metadata().is_ok_and(|about| identity(&about) == id);
         let read = || open().ok().filter(is_it).and_then(|file| checksum(&file, state.size).ok());
-        let edited = state.new_mark(true, now);
-        let Some(sum) = state.has_size_and_time_of(known.state).then(read).flatten() else { return Ok(edited) };
-        let mark = if sum == known.sum { known.mark } else { edited };
-        if !state.may_recur(now) {
-            self.0.knows(id, Known { state, sum, mark })?;
+        match state.has_size_and_time_of(known.state).then(read).flatten() {
+            Some(sum) => self.record(id, state, sum, now),
+            None => Ok(state.mark(Some(known), None)),
         }
-        Ok(mark)
     }
 
     /// Returns the last recorded checksum of a file.
@@ -51,15 +51,21 @@ impl Marks {
     /// Records the bytes of a file that is about to be in step. Its mark stays the same.
     pub(super) fn learn(&self, file: &File) -> io::Result<()> {
         let about = file.metadata()?;
-        let (id, state) = (identity(&about), State::of(&about));
-        if state.may_recur(now()) {
-            return Ok(());
+        let (id, state, now) = (identity(&about), State::of(&about), now());
+        if self.0.known(id).is_none_or(|known| known.state != state) {
+            self.record(id, state, checksum(file, state.size)?, now)?;
         }
-        let mark = self.of(&about, || file.try_clone())?;
-        if self.0.known(id).is_some_and(|known| known.state == state) {
-            return Ok(());
+        Ok(())
+    }
+
+    /// Records the checksum of bytes that were read after `now`, and returns their mark.
+    fn record(&self, id: u64, state: State, sum: u32, now: i64) -> io::Result<i64> {
+        let before = self.0.known(id);
+        let known = Known { state: state.to_record(now), sum, mark: state.mark(before, Some(sum)) };
+        if before != Some(known) {
+            self.0.knows(id, known)?;
         }
-        self.0.knows(id, Known { state, sum: checksum(file, state.size)?, mark })
+        Ok(known.mark)
     }
 
     /// Notes a rename or a `chmod` by this process, so that the next look need not read the file.

@@ -323,7 +323,7 @@ impl There {
         }
         into.file.set_permissions(Permissions::from_mode(thing.mode.into()))?;
         into.file.set_modified(moment(thing.time))?;
-        Ok(here.publish(&into, to)?.ok_or(Overtaken))
+        Ok(Ok(here.publish(&into, to)?))
     }
 
     /// Whether a file in the tree has the same bytes as a local one.

@@ -259,6 +259,18 @@ fn an_edit_that_keeps_size_and_time_is_sent_and_other_changes_of_the_inode_send_
 }
 
 #[test]
+fn edits_within_one_step_of_a_disks_clock_are_all_sent() {
+    let Some(disk) = ThinDisk::with_whole_seconds() else { return };
+    let kept = Kept { here: disk.path().to_owned(), ..Kept::new() };
+    let _sync = kept.start(&[]);
+    for (text, side) in [&kept.here, &kept.here, &kept.there].repeat(4).into_iter().enumerate() {
+        sh(side, &format!("echo {text:02} 1<> f"));
+        eventually_ok(SOON, || kept.are_same());
+        assert_eq!(sh(&kept.there, "cat f*"), format!("{text:02}\n"));
+    }
+}
+
+#[test]
 fn a_change_is_heard_of_in_a_folder_that_links_lead_to() {
     let kept = Kept::new();
     sh(&kept.here, "for n in $(seq 12); do mkdir real$n; ln -s real$n link$n; done");
