@@ -3,10 +3,12 @@
 //! The page cache costs a large write a third of its processor time, and pushes the pages of
 //! programs out. So long records use direct I/O, unless somebody is likely to read them soon.
 //!
-//! Direct I/O is only an attempt. After any failure the caller goes through the page cache, which works on every file
+//! Direct I/O is only an attempt. If it cannot be used, the caller goes through the page cache, which works on every file
 //! system and reports the errors.
 
 use super::buffers::{Buffer, Buffers};
+use super::error::Part;
+use super::files::if_readable;
 use super::location::{ALIGN, Location};
 use super::read::{blocks_in_record, checked_part};
 use super::record::{self, BLOCK};
@@ -91,7 +93,8 @@ fn padded<'m>(parts: &[&[u8]], free: &mut &'m mut [u8]) -> &'m [u8] {
     pages
 }
 
-/// Reads a range of a slice from the disk, and returns it if its blocks are sound. The data keeps its buffer.
+/// Reads and checks a range of a slice. The data keeps its buffer. Returns `None` if the attempt says nothing about the
+/// bytes on the disk.
 pub(super) fn read(
     path: &Path,
     id: SliceId,
@@ -99,22 +102,34 @@ pub(super) fn read(
     at: u32,
     len: u32,
     buffers: &Buffers,
-) -> Option<Summed> {
-    let (mut buffer, file) = (buffers.take()?, open(path, OFlags::RDONLY).ok()?);
+) -> Option<Result<Summed, Part>> {
+    let (buffer, file) = (buffers.take()?, open(path, OFlags::RDONLY).ok()?);
+    Some(if_readable(read_into(buffer, &file, id, location, at, len)).ok()?.unwrap_or(Err(Part::Sector)))
+}
+
+fn read_into(
+    mut buffer: Buffer,
+    file: &File,
+    id: SliceId,
+    location: Location,
+    at: u32,
+    len: u32,
+) -> io::Result<Result<Summed, Part>> {
     // Fills the start of the buffer with these bytes of the record, and with the rest of their last page.
     let fill = |buffer: &mut Buffer, bytes: Range<usize>| {
         let pages = &mut buffer.as_mut()[..bytes.len().next_multiple_of(PAGE)];
-        file.read_at(pages, location.offset() + bytes.start as u64).ok().filter(|read| *read >= bytes.len())
+        let read = file.read_at(pages, location.offset() + bytes.start as u64)?;
+        if read >= bytes.len() { Ok(()) } else { Err(io::Error::from(io::ErrorKind::UnexpectedEof)) }
     };
     let blocks = blocks_in_record(location, at, len);
     let skipped = blocks.start / PAGE * PAGE;
     // The first block shares its page with the header, so one read brings both.
     fill(&mut buffer, if skipped == 0 { 0..blocks.end } else { 0..PAGE })?;
-    let header = record::header_of(id, location, buffer.as_ref())?;
+    let Some(header) = record::header_of(id, location, buffer.as_ref()) else { return Ok(Err(Part::Header)) };
     if skipped > 0 {
         fill(&mut buffer, skipped..blocks.end)?;
     }
-    checked_part(&header, Bytes::from_owner(buffer).slice(blocks.start - skipped..blocks.end - skipped), at, len).ok()
+    Ok(checked_part(&header, Bytes::from_owner(buffer).slice(blocks.start - skipped..blocks.end - skipped), at, len))
 }
 
 fn open(path: &Path, access: OFlags) -> io::Result<File> {

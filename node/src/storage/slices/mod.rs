@@ -153,7 +153,8 @@ impl SliceStore {
         let location = self.locate_range(id, at, len)?;
         if len >= DIRECT_MIN
             && unpoisoned(self.recent.lock()).note(id, at, len)
-            && let Some(bytes) = direct::read(&self.files.path(location.segment), id, location, at, len, &self.reads)
+            && let Some(Ok(bytes)) =
+                direct::read(&self.files.path(location.segment), id, location, at, len, &self.reads)
         {
             return Ok(bytes);
         }

@@ -74,8 +74,9 @@ impl SliceStore {
     pub fn read_back(&self, id: SliceId, len: u32) -> Result<Summed, SliceError> {
         let location = self.locate_range(id, 0, len)?;
         let path = self.files.path(location.segment);
-        if let Some(whole) = direct::read(&path, id, location, 0, location.len, &self.reads) {
-            return Ok(whole);
+        // Damage on the disk counts, whatever the cache has. The kernel keeps mapped pages and large folios against advice.
+        if let Some(read) = direct::read(&path, id, location, 0, location.len, &self.reads) {
+            return self.judge(id, location, Ok(read));
         }
         let read = self.files.get(location.segment).and_then(|file| {
             drop_pages(&file, location.offset(), HEADER_MAX as u64 + record::room(location.len));

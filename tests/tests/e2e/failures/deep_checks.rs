@@ -2,8 +2,9 @@
 
 use super::bad_disks::{Contents, flip};
 use baton_tests::harness::load::Stops;
-use baton_tests::harness::{Cluster, HangingDisk, ThinDisk, eventually, random, sh};
-use std::path::PathBuf;
+use baton_tests::harness::{Cluster, HangingDisk, Process, ThinDisk, eventually, random, sh};
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -32,12 +33,27 @@ fn a_deep_check_reads_the_disk_and_not_the_page_cache() {
     std::fs::write(mount.path("file"), &bytes).unwrap();
     mount.sync();
     cluster.deep_check(&[]).unwrap();
-    assert!(std::fs::read(cluster.mount().path("file")).unwrap() == bytes);
+    let _cached = keep_cached(&disk.path().join("node/slices/00000001.slices"));
     let image = std::fs::read(disk.image()).unwrap();
     let at = image.windows(16).position(|window| window[0] == bytes[0] && *window == bytes[..16]).unwrap();
     flip(&disk.image(), at as u64);
     let said = cluster.deep_check(&[]).expect_err("the disk has other bytes than the page cache");
     assert!(said.contains("is damaged"), "{said}");
+}
+
+/// Maps a file, so that the kernel keeps its pages against any advice.
+fn keep_cached(file: &Path) -> Process {
+    let script = "
+import mmap, signal, sys
+file = open(sys.argv[1])
+pages = mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | mmap.MAP_POPULATE, mmap.PROT_READ)
+print('mapped', flush=True)
+signal.pause()";
+    let mut command = Command::new("python3");
+    command.args(["-c", script]).arg(file);
+    let mut mapping = Process::start("mapping", command);
+    mapping.wait_for_line("mapped", Duration::from_secs(30));
+    mapping
 }
 
 /// No check comes before this one, because the node would then repair the damage by itself.

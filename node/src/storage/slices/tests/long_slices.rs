@@ -61,8 +61,8 @@ fn a_direct_read_returns_any_range_unless_its_header_or_its_blocks_are_damaged()
     store.put(id(1), &summed(1, LEN), Cache::Keep).unwrap();
     let (path, location) = (segment(dir.path(), 1), store.location(id(1)).unwrap());
     let read = |from: usize, to: usize| {
-        let part = direct::read(&path, id(1), location, from as u32, (to - from) as u32, &store.reads);
-        part.inspect(|part| assert!(part.is_whole() && part.data() == &all[from..to], "{from}..{to}")).is_some()
+        let part = direct::read(&path, id(1), location, from as u32, (to - from) as u32, &store.reads).unwrap();
+        part.inspect(|part| assert!(part.is_whole() && part.data() == &all[from..to], "{from}..{to}")).is_ok()
     };
     let edges = [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 9 * BLOCK, LEN - 1, LEN];
     for (number, from) in edges.into_iter().enumerate() {
