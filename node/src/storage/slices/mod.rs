@@ -145,7 +145,7 @@ impl SliceStore {
         if is_long && cache == Cache::Keep {
             unpoisoned(self.recent.lock()).note(id, 0, bytes.len() as u32);
         }
-        self.tail.append(Unwritten { id, data: data.clone(), is_direct: is_long && cache == Cache::Bypass })
+        self.tail.append(Unwritten::new(id, data.clone(), is_long && cache == Cache::Bypass))
     }
 
     /// Returns `len` bytes of a slice, from `at` on.

@@ -8,7 +8,8 @@
 //! All numbers are little-endian. `sum` is a CRC32C over everything between itself and the data; there is a block sum
 //! for every 64 KiB of data. Records begin at multiples of 4 KiB, so that room can be given back to the file system in
 //! whole pages, and the next record is found after a damaged one. A record contains its own position. So if somebody
-//! stores a copy of a segment file as a slice, the records in that copy are not mistaken for real ones.
+//! stores a copy of a segment file as a slice, the records in that copy are not mistaken for real ones. A writer could
+//! guess the position and forge such records, so no record is written where that guess would be right.
 
 use super::location::{ALIGN, Location};
 use baton_core::limits::SLICE_MAX;
@@ -67,6 +68,25 @@ pub(super) fn encode(id: SliceId, location: Location, sums: &[u32]) -> Vec<u8> {
     bytes
 }
 
+/// Returns the segments and offsets at which a record with this data would have a page that passes for a header.
+pub(super) fn forged_positions(data: &[u8]) -> impl Iterator<Item = (u32, u64)> {
+    let start = data_start(data.len() as u32);
+    (ALIGN..start + data.len() as u64).step_by(ALIGN as usize).filter_map(move |page| {
+        let rest = &data[(page - start) as usize..];
+        // Zeros follow the data on the disk.
+        let mut fixed = rest.starts_with(MAGIC).then_some([0; FIXED])?;
+        fixed.iter_mut().zip(rest).for_each(|(to, from)| *to = *from);
+        let (segment, offset) = position_in(&fixed)?;
+        Some((segment, offset.checked_sub(page)?))
+    })
+}
+
+/// Returns the segment and the offset that a header names as its own.
+fn position_in(header: &[u8]) -> Option<(u32, u64)> {
+    let (offset, rest) = header.get(32..)?.split_first_chunk()?;
+    Some((u32::from_le_bytes(*rest.first_chunk()?), u64::from_le_bytes(*offset)))
+}
+
 /// Decodes the header at this position. `bytes` are the [`HEADER_MAX`] bytes there, or all bytes up to the file's end.
 pub(super) fn decode(bytes: &[u8], segment: u32, offset: u64) -> Found {
     match decode_header(bytes, segment, offset) {
@@ -90,7 +110,7 @@ fn decode_header(bytes: &[u8], segment: u32, offset: u64) -> Option<Header> {
         return None;
     }
     let header = bytes.get(..data_start(len) as usize)?;
-    if word(8)? != crc32c(&header[SUMMED..]) || long(32)? != offset || word(40)? != segment {
+    if word(8)? != crc32c(&header[SUMMED..]) || position_in(header)? != (segment, offset) {
         return None;
     }
     let id = SliceId { session: SessionId(long(16)?), number: long(24)? };
@@ -129,6 +149,15 @@ mod tests {
         assert_eq!(decode(&bytes, 8, ALIGN), Found::Damage);
         assert_eq!(decode(&bytes, 7, 2 * ALIGN), Found::Damage);
         assert_eq!(decode(&[0; 100], 7, ALIGN), Found::Nothing);
+    }
+
+    #[test]
+    fn a_forged_header_is_found_though_the_data_ends_inside_it() {
+        let header = encode(ID, Location::new(7, 5 * ALIGN, 10), &[0]);
+        for (kept, positions) in [(header.len(), vec![(7, 4 * ALIGN)]), (41, vec![(7, 4 * ALIGN)]), (7, vec![])] {
+            let data = [&vec![1; (ALIGN - data_start(1)) as usize], &header[..kept]].concat();
+            assert_eq!(Vec::from_iter(forged_positions(&data)), positions);
+        }
     }
 
     #[test]

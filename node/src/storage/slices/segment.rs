@@ -9,6 +9,7 @@ use super::location::{ALIGN, Location};
 use super::record::{self, BLOCK, room};
 use baton_core::types::SliceId;
 use baton_proto::Summed;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -24,12 +25,20 @@ const SHORT: u64 = BLOCK as u64 + ALIGN;
 
 /// A slice that is to be written.
 pub(super) struct Unwritten {
-    pub(super) id: SliceId,
-    pub(super) data: Summed,
-    pub(super) is_direct: bool,
+    id: SliceId,
+    data: Summed,
+    is_direct: bool,
+    /// The segments and offsets at which the record must not begin.
+    forged: BTreeSet<(u32, u64)>,
 }
 
 impl Unwritten {
+    pub(super) fn new(id: SliceId, data: Summed, may_be_direct: bool) -> Unwritten {
+        let forged = BTreeSet::from_iter(record::forged_positions(data.data()));
+        // A direct write leaves no gaps between its records.
+        Unwritten { id, data, is_direct: may_be_direct && forged.is_empty(), forged }
+    }
+
     fn len(&self) -> u32 {
         self.data.data().len() as u32
     }
@@ -100,6 +109,9 @@ impl Segment {
     }
 
     fn write_cached(&mut self, slice: &Unwritten) -> io::Result<Location> {
+        while slice.forged.contains(&(self.number, self.end)) {
+            self.end += ALIGN;
+        }
         let (start, location) = (self.end, self.reserve(slice));
         // On a full disk the zeros are left out.
         if slice.room() <= SHORT && self.end > self.filled && self.file.write_all_at(&vec![0; AHEAD], self.end).is_ok()

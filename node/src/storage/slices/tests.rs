@@ -1,11 +1,13 @@
 mod long_slices;
 
+use super::location::ALIGN;
 use super::record::BLOCK;
 use super::*;
 use baton_core::types::SessionId;
 use bytes::Bytes;
 use std::assert_matches;
 use std::fs::{self, File};
+use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use tempfile::TempDir;
@@ -427,4 +429,28 @@ fn a_copy_of_a_segment_stored_as_a_slice_is_not_taken_for_records() {
     flip(&segment(dir.path(), 1), location.offset() + 1);
     let (store, _) = open(dir.path());
     assert_eq!(store.ids(), []);
+}
+
+/// A writer knows the format, and can guess where its slice is going to lie.
+#[test]
+fn records_that_a_writer_has_forged_inside_its_slice_replace_nothing() {
+    for (len, cache) in [(20_000, Cache::Keep), (SMALL as u32 / 2, Cache::Bypass)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, _) = open(dir.path());
+        store.put(id(1), &summed(1, 100), Cache::Bypass).unwrap();
+        let (mut forged, other) = (data(2, len as usize), summed(3, 100));
+        // Page 1 of the record guesses that the record begins at page 1 of the segment, page 2 at page 2, and so on.
+        for page in 1..=3 {
+            let header = record::encode(id(1), Location::new(1, 2 * page * ALIGN, 100), other.sums());
+            let mut place = &mut forged[(page * ALIGN - record::data_start(len)) as usize..];
+            place.write_all(&[&header, &other.data()[..]].concat()).unwrap();
+        }
+        store.put(id(2), &Summed::new(forged.clone().into()), cache).unwrap();
+        let location = store.location(id(2)).unwrap();
+        drop(store);
+        assert_eq!(whole(&open(dir.path()).0, id(2)).unwrap(), forged);
+        // A kill in the middle of a write or of a deletion leaves the data without its header.
+        punch(&File::options().write(true).open(segment(dir.path(), 1)).unwrap(), location.offset(), ALIGN).unwrap();
+        assert_eq!(whole(&open(dir.path()).0, id(1)).unwrap(), data(1, 100));
+    }
 }

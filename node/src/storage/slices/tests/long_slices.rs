@@ -178,7 +178,7 @@ fn one_direct_write_takes_slices_from_aligned_memory_and_from_any_other() {
 fn slices_are_written_though_direct_io_fails() {
     let dir = on_a_disk();
     let mut segment = segment::Segment::new(1, Files::new(dir.path()).create(1).unwrap(), 0);
-    let slices = [1, 2].map(|number| Unwritten { id: id(number), data: summed(number, LONG), is_direct: true });
+    let slices = [1, 2].map(|number| Unwritten::new(id(number), summed(number, LONG), true));
     let written = segment.append(&slices, "/dev/full".as_ref(), &Buffers::new(1).unwrap());
     assert_eq!(Vec::from_iter(written.into_iter().map(|at| at.unwrap().offset())), [0, slices[0].room()]);
     segment.sync().unwrap();
