@@ -119,9 +119,10 @@ impl Tail {
         let segment = match &mut writer.current {
             Some(current) if current.end == 0 || current.end + slices[0].room() <= self.segment_bytes => current,
             current => {
+                // A failed attempt may leave its file behind, which then counts as the newest segment.
+                current.take().into_iter().for_each(|old| self.close(&old));
                 let next = self.create(writer.next_segment)?;
                 writer.next_segment += 1;
-                current.take().into_iter().for_each(|old| self.close(&old));
                 current.insert(next)
             }
         };

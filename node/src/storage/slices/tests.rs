@@ -454,3 +454,16 @@ fn records_that_a_writer_has_forged_inside_its_slice_replace_nothing() {
         assert_eq!(whole(&open(dir.path()).0, id(1)).unwrap(), data(1, 100));
     }
 }
+
+/// The failed attempt may leave its file behind, and a start looks for torn records only in the last file.
+#[test]
+fn a_segment_gets_no_more_slices_after_an_attempt_to_create_the_next_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, 100), Cache::Bypass).unwrap();
+    fs::create_dir(segment(dir.path(), 2)).unwrap();
+    assert_matches!(store.put(id(2), &summed(2, SMALL as usize), Cache::Bypass), Err(SliceError::Io { .. }));
+    fs::remove_dir(segment(dir.path(), 2)).unwrap();
+    store.put(id(3), &summed(3, 100), Cache::Bypass).unwrap();
+    assert_eq!(store.location(id(3)).unwrap().segment, 2);
+}
