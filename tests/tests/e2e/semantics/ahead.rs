@@ -5,15 +5,17 @@ use baton_tests::harness::{
     with_baton,
 };
 use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
-use rustix::io::Errno;
+use rustix::io::{Errno, ReadWriteFlags, pwritev2};
 use rustix::process::{FlockType, Signal, fcntl_getlk};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, IoSlice, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+/// The kernel's flag. That of rustix is `O_SYNC`.
+const O_DSYNC: OFlags = OFlags::from_bits_retain(0o10000);
 
 pub(super) fn mount(addresses: &str, durable: &str) -> Mount {
     Mount::start_with(addresses, &["-o", &format!("durable={durable}"), "--metrics", "127.0.0.1:0"])
@@ -299,19 +301,28 @@ fn fsync_o_sync_and_a_durable_close_wait_for_the_nodes_and_a_plain_write_does_no
     // On a busy machine a lease may run out, and then the plain write waits too.
     eventually("a plain write returns while all nodes are stopped", PATIENCE, || {
         let none = OFlags::empty();
-        let ways = [(&a, "plain", none), (&a, "fsync", none), (&a, "o_sync", OFlags::SYNC), (&b, "close", none)];
+        let ways = [
+            (&a, "plain", none),
+            (&a, "fsync", none),
+            (&a, "o_sync", OFlags::SYNC),
+            (&a, "o_dsync", O_DSYNC),
+            (&a, "rwf_dsync", none),
+            (&b, "close", none),
+        ];
         let files = ways.map(|(mount, name, flags)| (name, held_file(&cluster, mount, name, flags)));
         signal_all(&mut cluster, Signal::STOP);
         let writers = files.map(|(name, mut file)| {
-            std::thread::spawn(move || {
-                file.write_all(b"new").and_then(|()| if name == "fsync" { file.sync_data() } else { Ok(()) })
+            std::thread::spawn(move || match name {
+                "fsync" => file.write_all(b"new").and_then(|()| file.sync_data()),
+                "rwf_dsync" => Ok(pwritev2(&file, &[IoSlice::new(b"new")], 0, ReadWriteFlags::DSYNC).map(drop)?),
+                _ => file.write_all(b"new"),
             })
         });
         std::thread::sleep(Duration::from_millis(500));
         let [plain, others @ ..] = writers.each_ref().map(|writer| writer.is_finished());
         signal_all(&mut cluster, Signal::CONT);
         writers.into_iter().for_each(|writer| writer.join().unwrap().unwrap());
-        assert_eq!(others, [false; 3]);
+        assert_eq!(others, [false; 5]);
         plain.then_some(())
     });
 }
