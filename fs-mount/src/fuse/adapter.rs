@@ -466,8 +466,10 @@ impl<C: Caller> Filesystem for Adapter<C> {
         // A short copy is a valid answer: the program asks again for the rest.
         let len = len.min(COPY_MAX);
         let (from, to) = (self.root.ino(from), self.root.ino(to));
-        let finish =
-            self.then(request, answer::was_opened_synchronous(to_fh).then_some(Call::Sync { ino: to }), answer::copied);
+        let (who, sizes) = (who(request), self.sizes.clone());
+        let sync = answer::was_opened_synchronous(to_fh).then_some(Call::Sync { ino: to });
+        let send = self.then(request, sync, |written: Written<_>, done| answer::copied(written.reply, done));
+        let finish = move |reply, done| sizes.wrote(who, Some((to, to_offset)), reply, done, send);
         self.carry(request, Ok(change(CopyRange { from, from_offset, to, to_offset, len })), reply, finish);
     }
 }

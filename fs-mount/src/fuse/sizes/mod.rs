@@ -77,7 +77,7 @@ struct Noted {
     is_repeated: bool,
 }
 
-/// The reply to a write whose size was noted. It may still fail, if the write has to be synced.
+/// The reply to a write or a copy whose size was noted. It may still fail, if the file has to be synced.
 pub(super) struct Written<R> {
     pub(super) reply: R,
     sizes: Arc<Sizes>,
@@ -101,12 +101,11 @@ impl Sizes {
         Sizes { refresher, inodes, files: Mutex::default(), unseen: Once::new() }
     }
 
-    /// Returns the function for the end of any call but a write, which notes the sizes in the reply.
+    /// Returns the function for the end of any call but a write or a copy, which notes the sizes in the reply.
     pub(super) fn watch(self: &Arc<Self>, who: Who, call: &Call, done: OnDone) -> OnDone {
         let extends = match call {
             Call::Read { pages: true, .. } => return self.guard(who, call, Use::Reads, done),
             Call::Do(Op::Fallocate(op)) if !op.keep_size => Some((op.ino, op.offset.saturating_add(op.len))),
-            Call::Do(Op::CopyRange(op)) => Some((op.to, op.to_offset)),
             Call::Ask(Query::GetAttr(_) | Query::Lookup(_) | Query::ReadDir(_))
             | Call::Do(Op::SetAttr(_) | Op::Link(_))
             | Call::Open { .. }
@@ -126,7 +125,7 @@ impl Sizes {
         })
     }
 
-    /// Passes on the outcome of a write. The kernel believes that the bytes went to `at`, also after an append. A
+    /// Passes on the outcome of a write or a copy. The kernel believes that the bytes went to `at`, also after an append. A
     /// write of mapped pages has no such position, because it never changes the size.
     pub(super) fn wrote<R: Refuse>(
         self: Arc<Self>,
