@@ -286,7 +286,7 @@ impl Location for Here {
             outcome => outcome?,
         }
         if let Some(file) = file {
-            self.late.hold(&hidden.name, file, &about)?;
+            self.late.hold(&hidden.name, file, &about, self.marks.unsettled_sum(identity(&about)))?;
         }
         Ok(Discard::Removed)
     }
@@ -338,9 +338,12 @@ mod tests {
     #[test]
     fn a_file_that_was_fetched_right_after_its_change_does_not_count_as_changed_here() {
         let root = tempfile::tempdir().unwrap();
-        let (here, file) = (here_in(root.path()), File::create(root.path().join("log")).unwrap());
-        file.set_modified(std::time::SystemTime::now()).unwrap();
-        assert_eq!(here.look(b"log").unwrap(), here.look(b"log").unwrap());
+        let here = here_in(root.path());
+        let draft = here.place(b"log").unwrap().create().unwrap();
+        // This gives the file its time, as after a fetch within one tick of the tree's change.
+        io::Write::write_all(&mut &draft.file, b"line").unwrap();
+        let fetched = here.publish(&draft, b"log").unwrap();
+        assert_eq!(here.look(b"log").unwrap(), Some(fetched));
     }
 
     #[test]

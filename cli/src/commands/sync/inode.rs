@@ -9,6 +9,8 @@ use std::time::UNIX_EPOCH;
 /// within one tick have the same time.
 pub(super) const TICK: i64 = 10_000_000;
 const SECOND: i64 = 1_000_000_000;
+/// A time of change that no inode has.
+const UNSETTLED: i64 = i64::MIN;
 /// An odd number whose multiples differ in many bits.
 const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
 
@@ -38,12 +40,20 @@ impl State {
     }
 
     /// Returns the state to record with bytes that are read after `now`. If the next write may leave the times as they
-    /// are, no later look matches that state. An inode time after the time of modification shows that the clock has moved on.
+    /// are, no later look matches that state.
     pub(super) fn to_record(self, now: i64) -> State {
-        // FAT keeps times in steps of 2 s, and exFAT in steps of 10 ms.
-        let step = if self.modified % SECOND == 0 { 2 * SECOND } else { TICK };
-        let may_recur = self.changed <= self.modified && now.abs_diff(self.modified) < (step + TICK) as u64;
-        State { changed: if may_recur { i64::MIN } else { self.changed }, ..self }
+        let last = self.changed.max(self.modified);
+        let is_within = |step: i64| now.abs_diff(last) < (step + TICK) as u64;
+        // FAT keeps times in steps of 2 s, and exFAT in steps of one tick. A fetched file has the tree's time, which a
+        // fine clock does not give it again.
+        let may_recur =
+            if last % SECOND == 0 { is_within(2 * SECOND) } else { last == self.modified && is_within(TICK) };
+        State { changed: if may_recur { UNSETTLED } else { self.changed }, ..self }
+    }
+
+    /// Whether every write since this state was recorded has changed it.
+    pub(super) fn is_settled(&self) -> bool {
+        self.changed != UNSETTLED
     }
 
     /// Returns the mark of a file in this state. `sum` is the checksum of its bytes, if they were read.
@@ -51,6 +61,7 @@ impl State {
         match known {
             None => self.modified,
             Some(known) if self.has_size_and_time_of(known.state) && sum == Some(known.sum) => known.mark,
+            // The last part makes a new mark even if all times are zero.
             Some(known) => [self.modified, self.changed, 1]
                 .into_iter()
                 .fold(known.mark, |mark, part| mark.wrapping_mul(SCATTER as i64).wrapping_add(part)),
@@ -86,8 +97,8 @@ mod tests {
         let ages = [-3 * SECOND, 0, TICK, 2 * TICK, 2 * SECOND, 2 * SECOND + TICK];
         assert_eq!(ages.map(|age| counts(10 * SECOND + TICK, age)), [true, false, false, true, true, true]);
         assert_eq!(ages.map(|age| counts(10 * SECOND, age)), [true, false, false, false, false, true]);
-        let fetched = State { size: 0, modified: 10 * SECOND, changed: 11 * SECOND };
-        assert_eq!(fetched.to_record(fetched.changed), fetched);
+        let fetched = |changed| State { size: 0, modified: SECOND, changed }.to_record(changed).is_settled();
+        assert_eq!([10 * SECOND + 1, 10 * SECOND].map(fetched), [true, false]);
     }
 
     #[test]

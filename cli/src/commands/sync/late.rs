@@ -4,6 +4,7 @@
 //! held open for a while, though it has no name any more. If somebody wrote to the file, its content gets a name again.
 
 use super::inode::State;
+use super::marks::checksum;
 use super::plan::Below;
 use crate::poison::unpoisoned;
 use std::fs::{File, Metadata};
@@ -28,6 +29,8 @@ struct Held {
     /// Whether the file had no name in that state. Any change of its inode then counts as a write, because
     /// a writer may have set the time back.
     is_nameless: bool,
+    /// The checksum of the bytes at the removal, if a write may leave the state as it is.
+    sum: Option<u32>,
     is_written: bool,
     /// The time of the last write that was seen, or else of the removal.
     since: Instant,
@@ -43,6 +46,11 @@ impl Held {
         (self.state, self.is_nameless) = (state, about.nlink() == 0);
         Ok(())
     }
+
+    /// Whether the bytes differ from the checksum. A file that cannot be read cannot be saved either.
+    fn has_other_bytes(&self) -> bool {
+        self.sum.is_some_and(|sum| checksum(&self.file, self.state.size).is_ok_and(|now| now != sum))
+    }
 }
 
 impl Late {
@@ -51,10 +59,10 @@ impl Late {
     }
 
     /// Holds a file that had this name. `about` is its metadata from before the name was removed: a difference is a
-    /// late change.
-    pub(super) fn hold(&self, name: &[u8], file: File, about: &Metadata) -> io::Result<()> {
+    /// late change. So is a difference from `sum`.
+    pub(super) fn hold(&self, name: &[u8], file: File, about: &Metadata, sum: Option<u32>) -> io::Result<()> {
         let (name, state, since) = (name.to_vec(), State::of(about), Instant::now());
-        let mut new = Held { name, file, state, is_nameless: false, is_written: false, since };
+        let mut new = Held { name, file, state, is_nameless: false, sum, is_written: false, since };
         new.look()?;
         let mut held = self.held();
         // The oldest file that nobody wrote to makes room.
@@ -73,7 +81,7 @@ impl Late {
         let mut held = self.held();
         held.iter_mut().try_for_each(Held::look)?;
         let over = held.extract_if(.., |one| all || one.since.elapsed() >= HELD_FOR);
-        Ok(over.filter(|one| one.is_written).map(|one| (one.name, one.file)).collect())
+        Ok(over.filter(|one| one.is_written || one.has_other_bytes()).map(|one| (one.name, one.file)).collect())
     }
 }
 
@@ -96,11 +104,23 @@ mod tests {
             let file = File::open(path(name)).unwrap();
             let about = file.metadata().unwrap();
             std::fs::remove_file(path(name)).unwrap();
-            late.hold(name.as_bytes(), file, &about).unwrap();
+            late.hold(name.as_bytes(), file, &about, None).unwrap();
         }
         std::thread::sleep(Duration::from_nanos(TICK as u64));
         std::fs::remove_file(path("other")).unwrap();
         writer.write_all_at(b"new", 0).and_then(|()| writer.set_modified(time)).unwrap();
         assert_eq!(Vec::from_iter(late.written(true).unwrap().into_iter().map(|(name, _)| name)), [b"written"]);
+    }
+
+    #[test]
+    fn a_write_that_changes_no_time_is_seen_by_the_checksum() {
+        let late = Late::default();
+        for text in ["old", "new"] {
+            let file = tempfile::tempfile().unwrap();
+            file.write_all_at(text.as_bytes(), 0).unwrap();
+            let about = file.metadata().unwrap();
+            late.hold(text.as_bytes(), file, &about, Some(baton_proto::checksum::crc32c(b"old"))).unwrap();
+        }
+        assert_eq!(Vec::from_iter(late.written(true).unwrap().into_iter().map(|(name, _)| name)), [b"new"]);
     }
 }

@@ -7,10 +7,10 @@
 //! ```text
 //!   same size and both times  --> the known mark
 //!   only another inode time   --> read the file --> same checksum: the known mark
-//!   anything else             --> a new mark
+//!   anything else             --> a new mark, made of the known one and the times
 //! ```
-//! A clock moves in steps, so a write may change no time at all. A state that was seen within the step of its last write
-//! is therefore recorded with another inode time, and the next look reads the file.
+//! A clock moves in steps, so a write may change no time at all. A state that was seen within the step of its last
+//! write is therefore recorded with another inode time, and the next look reads the file.
 //!
 //! Invariant: a file that cannot be read for that counts as changed, so no step removes or replaces it.
 
@@ -48,6 +48,11 @@ impl Marks {
         self.0.known(id).map(|known| known.sum)
     }
 
+    /// Returns the recorded checksum of a file whose times may not show its next write.
+    pub(super) fn unsettled_sum(&self, id: u64) -> Option<u32> {
+        self.0.known(id).filter(|known| !known.state.is_settled()).map(|known| known.sum)
+    }
+
     /// Records the bytes of a file that is about to be in step. Its mark stays the same.
     pub(super) fn learn(&self, file: &File) -> io::Result<()> {
         let about = file.metadata()?;
@@ -73,12 +78,12 @@ impl Marks {
         let (id, state) = (identity(after), State::of(after));
         let is_current = |known: &Known| known.state == State::of(before) && state.has_size_and_time_of(known.state);
         let known = self.0.known(id).filter(|known| identity(before) == id && is_current(known));
-        known.map_or(Ok(()), |known| self.0.knows(id, Known { state, ..known }))
+        known.map_or(Ok(()), |known| self.0.knows(id, Known { state: state.to_record(now()), ..known }))
     }
 }
 
 /// Returns the checksum of a file's first bytes, and leaves its offset alone.
-fn checksum(file: &File, size: u64) -> io::Result<u32> {
+pub(super) fn checksum(file: &File, size: u64) -> io::Result<u32> {
     let (mut buffer, mut at, mut sum) = (vec![0; size.min(READ_AT_ONCE) as usize], 0, 0);
     while at < size {
         match file.read_at(&mut buffer, at)? {
@@ -95,7 +100,7 @@ fn now() -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::inode::TICK;
+    use super::super::inode::{TICK, modified};
     use super::*;
     use std::time::{Duration, UNIX_EPOCH};
 
@@ -128,6 +133,17 @@ mod tests {
             marks.learn(&file).unwrap();
             assert_eq!(mark(&marks, &file, false), edited);
             seen.push(edited);
+        }
+    }
+
+    #[test]
+    fn an_edit_that_changes_no_time_is_seen_if_the_last_look_came_within_the_clocks_step() {
+        for (read_then, is_same) in [("old", false), ("new", true)] {
+            let (marks, file) = (Marks(Journal::in_memory()), tempfile::tempfile().unwrap());
+            file.write_all_at(b"new", 0).unwrap();
+            let (about, sum) = (file.metadata().unwrap(), crc32c_append(0, read_then.as_bytes()));
+            let first = marks.record(identity(&about), State::of(&about), sum, modified(&about)).unwrap();
+            assert_eq!(mark(&marks, &file, true) == first, is_same);
         }
     }
 
