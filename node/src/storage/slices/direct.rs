@@ -3,8 +3,8 @@
 //! The page cache costs a large write a third of its processor time, and pushes the pages of
 //! programs out. So long records use direct I/O, unless somebody is likely to read them soon.
 //!
-//! Direct I/O is only an attempt. If it cannot be used, the caller goes through the page cache, which works on every file
-//! system and reports the errors.
+//! Direct I/O is only an attempt. If it cannot be used, the caller goes through the page cache, which works on every
+//! file system and reports the errors.
 
 use super::buffers::{Buffer, Buffers};
 use super::error::Part;

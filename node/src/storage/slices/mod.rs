@@ -116,6 +116,8 @@ impl SliceStore {
         match self.get(id, 0, self.len(id).ok_or(SliceError::Missing { id })?) {
             Ok(stored) if stored.data() != data.data() => Err(SliceError::Taken { id }),
             Err(SliceError::Damaged { .. }) => self.replace(id, data),
+            // The page cache may hide damage that a scrub has found.
+            Ok(_) if !self.is_good(id) => self.replace(id, data),
             outcome => outcome.map(drop),
         }
     }

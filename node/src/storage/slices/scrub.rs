@@ -74,7 +74,7 @@ impl SliceStore {
     pub fn read_back(&self, id: SliceId, len: u32) -> Result<Summed, SliceError> {
         let location = self.locate_range(id, 0, len)?;
         let path = self.files.path(location.segment);
-        // Damage on the disk counts, whatever the cache has. The kernel keeps mapped pages and large folios against advice.
+        // The verdict on the disk is final, because the kernel keeps mapped pages and large folios against advice.
         if let Some(read) = direct::read(&path, id, location, 0, location.len, &self.reads) {
             return self.judge(id, location, Ok(read));
         }

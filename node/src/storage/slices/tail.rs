@@ -45,6 +45,8 @@ struct Queue {
 
 struct Writer {
     current: Option<Segment>,
+    /// Whether the creation of the next segment has failed. Its file may exist, and then counts as the newest one.
+    is_full: bool,
     next_segment: u32,
     buffers: Buffers,
 }
@@ -59,7 +61,7 @@ impl Tail {
         end: Option<(u32, u64)>,
     ) -> io::Result<Tail> {
         let next_segment = live.keys().max().map_or(1, |newest| newest + 1);
-        let mut writer = Writer { current: None, next_segment, buffers: Buffers::new(1)? };
+        let mut writer = Writer { current: None, is_full: false, next_segment, buffers: Buffers::new(1)? };
         if let Some((number, end)) = end {
             writer.current = Some(Segment::new(number, files.get(number)?, end));
             *live.entry(number).or_default() += 1;
@@ -116,13 +118,14 @@ impl Tail {
         if self.has_failed() {
             return Err(SliceError::Failed { path: self.files.dir().to_owned() });
         }
+        let fits = |current: &Segment| current.end == 0 || current.end + slices[0].room() <= self.segment_bytes;
         let segment = match &mut writer.current {
-            Some(current) if current.end == 0 || current.end + slices[0].room() <= self.segment_bytes => current,
+            Some(current) if !writer.is_full && fits(current) => current,
             current => {
-                // A failed attempt may leave its file behind, which then counts as the newest segment.
-                current.take().into_iter().for_each(|old| self.close(&old));
+                writer.is_full = true;
                 let next = self.create(writer.next_segment)?;
-                writer.next_segment += 1;
+                (writer.next_segment, writer.is_full) = (writer.next_segment + 1, false);
+                current.take().into_iter().for_each(|old| self.close(&old));
                 current.insert(next)
             }
         };

@@ -141,6 +141,9 @@ fn storing_a_slice_again_replaces_a_damaged_replica() {
     flip(&segment(dir.path(), location.segment), location.offset() + record::data_start(location.len));
     store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
     assert_eq!(whole(&store, id(1)).unwrap(), data(1, 9000));
+    store.note_damaged(id(1));
+    store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
+    assert!(store.is_good(id(1)), "a sound read does not clear a replica");
 }
 
 #[test]
