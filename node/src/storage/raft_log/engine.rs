@@ -7,6 +7,7 @@ use raft::eraftpb::Entry;
 use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
 use std::fs::File;
 use std::io::{self, Read};
+use std::ops::Range;
 use std::path::Path;
 
 /// The engine can store many Raft groups, called regions; Baton has one. The number of the last write has a region of
@@ -58,23 +59,40 @@ pub(super) fn config(dir: &Path, file_bytes: u64) -> Result<Config, StorageError
     })
 }
 
-/// The first bytes of every file, and the place of the alignment in its header.
+/// The first bytes of every file, and the places of the version and the alignment in its header.
 const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER";
-pub(super) const ALIGNMENT: std::ops::Range<usize> = 61..69;
+const VERSION: Range<usize> = 53..61;
+pub(super) const ALIGNMENT: Range<usize> = 61..69;
 
 /// Whether the header of a file names an alignment, which Baton never writes. The header has no checksum, and the engine
 /// would allocate that many bytes, which may end the process.
 pub(super) fn has_a_damaged_header(dir: &Path) -> io::Result<bool> {
     for file in std::fs::read_dir(dir)? {
-        let (path, mut header) = (file?.path(), Vec::new());
-        if path.extension().is_some_and(|kind| kind == "raftlog" || kind == "rewrite") {
-            File::open(path)?.take(ALIGNMENT.end as u64).read_to_end(&mut header)?;
-        }
-        if header.starts_with(MAGIC) && header.get(ALIGNMENT).is_some_and(|alignment| alignment != [0; 8]) {
+        let path = file?.path();
+        if path.extension().is_some_and(|kind| kind == "raftlog" || kind == "rewrite") && is_aligned(&header_of(&path)?)
+        {
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// A header of version 1 ends before the alignment. The engine writes one if a crash has left a file without a header.
+fn is_aligned(header: &[u8]) -> bool {
+    header.starts_with(MAGIC)
+        && header.get(VERSION) == Some(&2_u64.to_be_bytes())
+        && header.get(ALIGNMENT).is_some_and(|alignment| alignment != [0; 8])
+}
+
+/// Whether a file ends within its header, or has zeros there.
+pub(super) fn lacks_header(path: &Path) -> io::Result<bool> {
+    header_of(path).map(|header| header.len() < ALIGNMENT.end || header.iter().all(|byte| *byte == 0))
+}
+
+fn header_of(path: &Path) -> io::Result<Vec<u8>> {
+    let mut header = Vec::new();
+    File::open(path)?.take(ALIGNMENT.end as u64).read_to_end(&mut header)?;
+    Ok(header)
 }
 
 /// Encodes `write` as a batch; `next` is the summary of the log after it.

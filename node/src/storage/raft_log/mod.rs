@@ -32,8 +32,8 @@ use crate::unpoisoned::unpoisoned;
 use contents::Span;
 pub use contents::{LogWrite, Recovered};
 use engine::{
-    Engine, FILE_BYTES, REGION, config, encode, engine_error, has_a_damaged_header, last_write, open_error, put_base,
-    put_number, put_synced,
+    Engine, FILE_BYTES, REGION, config, encode, engine_error, has_a_damaged_header, lacks_header, last_write,
+    open_error, put_base, put_number, put_synced,
 };
 use raft_engine::{Command, LogBatch};
 use recover::{CONTRADICTION, recover_apart};
@@ -62,7 +62,7 @@ impl RaftLog {
     fn open_with_files_of(dir: &Path, file_bytes: u64) -> Result<(RaftLog, Recovered), StorageError> {
         const WHAT: &str = "open the Raft log in";
         std::fs::create_dir_all(dir).map_err(StorageError::io("create the Raft log's folder", dir))?;
-        sync_all(dir).map_err(StorageError::io("sync the Raft log in", dir))?;
+        prepare_files(dir).map_err(StorageError::io("sync the Raft log in", dir))?;
         if has_a_damaged_header(dir).map_err(StorageError::io(WHAT, dir))? {
             return Err(StorageError::damaged(WHAT, dir, "the header of one of its files is broken"));
         }
@@ -170,18 +170,26 @@ impl RaftLog {
     }
 }
 
-/// Syncs all files before they are read.
-fn sync_all(dir: &Path) -> std::io::Result<()> {
-    let mut newest = None;
+/// Syncs all files before they are read, and removes the remains of a failed write or rotation.
+fn prepare_files(dir: &Path) -> std::io::Result<()> {
+    let mut files = Vec::new();
     for file in std::fs::read_dir(dir)? {
         let path = file?.path();
         if path.extension().is_some_and(|kind| kind == "raftlog") {
             sync_and_uncache(&File::open(&path)?)?;
-            newest = newest.max(Some(path));
+            files.push(path);
         }
     }
-    if let Some(path) = newest {
-        cut_unreadable_end(File::options().read(true).write(true).open(path)?)?;
+    files.sort();
+    if let Some(newest) = files.last() {
+        cut_unreadable_end(newest)?;
+    }
+    // After a failed rotation the engine goes on in its old file, whose end it accepts only in the newest one.
+    if let [.., old, newest] = &files[..]
+        && lacks_header(newest)?
+    {
+        std::fs::remove_file(newest)?;
+        cut_unreadable_end(old)?;
     }
     // A file that was about to be recycled may have a new name.
     sync_folder(dir)
@@ -201,7 +209,8 @@ fn sync_spare(dir: &Path) -> std::io::Result<()> {
 
 /// Ends a file at its first unreadable byte. ext4 refuses to read new blocks whose sync has failed. The engine reads
 /// ahead, and would cut off the last good batch too.
-fn cut_unreadable_end(mut file: File) -> std::io::Result<()> {
+fn cut_unreadable_end(path: &Path) -> std::io::Result<()> {
+    let mut file = File::options().read(true).write(true).open(path)?;
     match std::io::copy(&mut file, &mut std::io::sink()) {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => {
             let readable = file.stream_position()?;

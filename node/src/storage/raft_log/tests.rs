@@ -420,6 +420,34 @@ fn a_header_with_a_huge_alignment_is_damage() {
     assert!(open().is_err_and(|error| error.is_damage()));
 }
 
+/// The engine gives such a file a header of its first version, which has no alignment.
+#[test]
+fn a_file_that_a_crash_has_left_without_a_header_is_sound_at_later_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path()));
+    for name in ["0000000000000001.raftlog", "0000000000000001.rewrite"] {
+        fs::write(dir.path().join(name), []).unwrap();
+    }
+    for last in 1..=3 {
+        let (log, recovered) = open(dir.path());
+        assert_eq!(recovered.last_index(), last - 1);
+        log.append(&entries(last..=last, 1), true).unwrap();
+    }
+}
+
+/// On a full disk the engine may create its next file, fail to write the header, and go on in the old one.
+#[test]
+fn a_kill_after_a_failed_rotation_loses_nothing() {
+    for left in [&[][..], b"RAFT-LOG", &[0; PAGE]] {
+        let dir = tempfile::tempdir().unwrap();
+        let (log, _) = open(dir.path());
+        log.append(&entries(1..=3, 1), true).unwrap();
+        let killed = copy(dir.path());
+        fs::write(killed.path().join("0000000000000002.raftlog"), left).unwrap();
+        assert_eq!(indexes(&open(killed.path()).1), [1, 2, 3]);
+    }
+}
+
 /// The kernel counts the bytes that a thread has deleted before they reached the disk.
 #[test]
 fn the_spare_file_is_on_the_disk_before_the_first_commit() {
