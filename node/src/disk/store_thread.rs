@@ -171,26 +171,19 @@ impl StoreThread {
         self.looked = Instant::now();
         self.room.take_ballast();
         let Some(free) = self.room.free() else { return Ok(()) };
-        match self.make_room(free) {
-            Err(error) if error.is_full() => {
-                tracing::warn!("cannot compact the state to make room: {error}");
-                Ok(())
-            }
-            // The new file may already have replaced the old one. Anything written to the old file now would be lost.
-            outcome => outcome,
-        }
-    }
-
-    fn make_room(&mut self, free: u64) -> Result<(), StorageError> {
         let state = self.state.get();
         let (file, used) = state.size()?;
         let sizes = format!("{} MiB on the disk for {} MiB", file >> 20, used >> 20);
         match Compaction::of(file, used, free) {
-            Compaction::ByCopy => {
-                let applied = self.goes_on_with(state.written_anew(STATE_CACHE_BYTES)?);
-                self.tell(Event::Input(Input::Checkpointed(applied.index)));
-                tracing::info!("compacted the state, which took {sizes}");
-            }
+            Compaction::ByCopy => match state.copied() {
+                Err(error) if error.is_full() => tracing::warn!("cannot compact the state to make room: {error}"),
+                // Any later error stops the node, even a full disk: the copy may have replaced the old file already.
+                copy => {
+                    let applied = self.goes_on_with(copy?.take_its_place(STATE_CACHE_BYTES)?);
+                    self.tell(Event::Input(Input::Checkpointed(applied.index)));
+                    tracing::info!("compacted the state, which took {sizes}");
+                }
+            },
             Compaction::ByRestart if !self.has_asked_for_restart => {
                 self.has_asked_for_restart = true;
                 tracing::warn!(

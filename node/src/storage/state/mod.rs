@@ -9,7 +9,7 @@
 //!
 //! Deletions leave room in the file for new data, but do not make the file smaller. If the disk has little room and
 //! most of the file is unused, the state is copied to a new file, as if it came from another node
-//! ([`State::written_anew`]). At a start, nobody reads the state yet, so it can shrink without room for a copy
+//! ([`State::copied`]). At a start, nobody reads the state yet, so it can shrink without room for a copy
 //! ([`State::shrunk`]).
 //!
 //! Invariants:

@@ -131,7 +131,7 @@ proptest! {
                 }
                 Step::WriteAnew => {
                     let applied = state.applied();
-                    state = state.written_anew(CACHE).unwrap();
+                    state = written_anew(&state);
                     prop_assert_eq!(state.applied(), applied);
                 }
             }
@@ -150,6 +150,10 @@ fn bytes_of(state: &State) -> u64 {
     pairs.map(|(key, value)| (key.len() + value.len()) as u64).sum()
 }
 
+fn written_anew(state: &State) -> State {
+    state.copied().unwrap().take_its_place(CACHE).unwrap()
+}
+
 #[test]
 fn a_state_of_which_most_was_deleted_is_written_anew_in_little_room() {
     let dir = tempfile::tempdir().unwrap();
@@ -161,7 +165,7 @@ fn a_state_of_which_most_was_deleted_is_written_anew_in_little_room() {
     state.checkpoint().unwrap();
     let ((before, bytes), model) = (state.size().unwrap(), all(&state));
     assert!(before > 4_000_000 && bytes < 50_000, "{before} bytes of file for {bytes}");
-    let anew = state.written_anew(CACHE).unwrap();
+    let anew = written_anew(&state);
     assert_eq!((anew.applied(), all(&anew), all(&state)), (mark(2), model.clone(), model.clone()));
     assert!(anew.size().unwrap().0 < before / 3, "{:?}", anew.size());
     drop((state, anew));
@@ -195,9 +199,9 @@ fn the_end_of_the_log_at_an_import_is_known_after_writing_anew() {
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     some_state(&from, 0);
     let taken = State::import(&path(&to), CACHE, 25, open(&from).export()).unwrap();
-    assert_eq!(taken.written_anew(CACHE).unwrap().imported_over(), Some(25));
+    assert_eq!(written_anew(&taken).imported_over(), Some(25));
     let state = open(&from);
-    assert_eq!(state.written_anew(CACHE).unwrap().imported_over(), None);
+    assert_eq!(written_anew(&state).imported_over(), None);
 }
 
 #[test]

@@ -171,12 +171,12 @@ impl State {
         import.finish(cache_bytes, Some(over))
     }
 
-    /// Copies the state to a new file without unused room, and durably replaces the old file with the new one.
-    pub fn written_anew(&self, cache_bytes: usize) -> Result<State, StorageError> {
+    /// Copies the state to a new file without unused room.
+    pub fn copied(&self) -> Result<Sealed, StorageError> {
         let mut import = Import::begin(&self.path)?;
         for part in self.export() {
             import.add(part?)?;
         }
-        import.finish(cache_bytes, self.imported_over())
+        import.seal(self.imported_over())
     }
 }
