@@ -47,7 +47,7 @@ pub use view::View;
 use why::{guard, open_error, told};
 
 pub struct State {
-    db: Database,
+    db: Arc<Database>,
     path: PathBuf,
     view: RwLock<Arc<View>>,
     imported_over: Option<Imported>,
@@ -78,7 +78,7 @@ impl State {
         guard(WHAT, path, || prepare(&db))?;
         let (found, imported_over) = guard(WHAT, path, || read_words(&db))?;
         of_this_format(path, found)?;
-        let trouble = Arc::default();
+        let (db, trouble) = (Arc::new(db), Arc::default());
         let view = guard(WHAT, path, || View::of(&db, path, &trouble))?;
         if new {
             let folder = path.parent().unwrap_or(Path::new("."));
@@ -92,7 +92,8 @@ impl State {
         const WHAT: &str = "shrink the state";
         let State { mut db, path, view, imported_over, trouble } = self;
         drop(view);
-        guard(WHAT, &path, || db.compact(CompactionMode::Balanced).map_err(told))?;
+        let unshared = Arc::get_mut(&mut db).ok_or_else(|| StorageError::InUse { path: path.clone() })?;
+        guard(WHAT, &path, || unshared.compact(CompactionMode::Balanced).map_err(told))?;
         let view = guard(WHAT, &path, || View::of(&db, &path, &trouble))?;
         Ok(State { db, path, view: RwLock::new(Arc::new(view)), imported_over, trouble })
     }

@@ -176,6 +176,16 @@ fn a_state_of_which_most_was_deleted_is_written_anew_in_little_room() {
 }
 
 #[test]
+fn a_view_can_be_read_after_its_state_was_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = State::open(&path(&dir), 0).unwrap();
+    state.apply(mark(1), (1..2_000).map(change)).and_then(|()| state.checkpoint()).unwrap();
+    let (view, _anew) = (state.view(), written_anew(&state));
+    drop(state);
+    assert!((1..2_000).map(change).all(|(key, value)| view.get(&key) == Ok(value)));
+}
+
+#[test]
 fn a_state_whose_last_pages_are_in_use_shrinks_in_place() {
     let dir = tempfile::tempdir().unwrap();
     let state = open(&dir);

@@ -25,14 +25,16 @@ pub struct View {
     applied: Mark,
     trouble: Arc<Trouble>,
     pub(super) path: PathBuf,
+    /// Keeps the database open, which may be replaced by another one meanwhile. It is dropped after the table.
+    _db: Arc<Database>,
 }
 
 impl View {
-    pub(super) fn of(db: &Database, path: &Path, trouble: &Arc<Trouble>) -> Result<View, Why> {
+    pub(super) fn of(db: &Arc<Database>, path: &Path, trouble: &Arc<Trouble>) -> Result<View, Why> {
         let txn = db.begin_read().map_err(told)?;
         let applied = read_applied(&txn.open_table(ABOUT).map_err(told)?)?;
         let table = txn.open_table(STATE).map_err(told)?;
-        Ok(View { table, applied, trouble: trouble.clone(), path: path.to_owned() })
+        Ok(View { table, applied, trouble: trouble.clone(), path: path.to_owned(), _db: db.clone() })
     }
 
     pub fn applied(&self) -> Mark {
