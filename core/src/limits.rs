@@ -143,6 +143,9 @@ pub const GRANT_PASSES_MAX: usize = 8;
 /// The most locks that one step reads when a session ends.
 pub const ENDED_LOCKS_MAX: usize = 4096;
 
+/// The most removed files about which the leader asks the mounts in one round.
+pub const ORPHANS_AT_ONCE: usize = 8_192;
+
 /// The most rows in the access list. The list is one value of the state, with about 150 bytes for each row.
 pub const GUESTS_MAX: usize = 1024;
 

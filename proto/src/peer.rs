@@ -4,7 +4,7 @@ use crate::access::{ask_for, asked_for};
 use crate::bad::{BadMessage, Why};
 use crate::field::{Field, Message, at_least, at_most, enums, messages, need};
 use crate::session::have_one_in_common;
-use crate::session::{read_client, read_commands, wire_commands, wire_question, wire_who_holds};
+use crate::session::{read_client, read_commands, read_held, wire_commands, wire_question, wire_who_holds};
 use crate::types::services;
 use crate::v1::{self, to_peer};
 use crate::{FORMAT_OLDEST, FORMAT_VERSION};
@@ -398,7 +398,7 @@ impl TryFrom<v1::ToPeer> for ToPeer {
             Is::Holds(holds) => ToPeer::Holds {
                 round: holds.round,
                 session: need(holds.session, "holds.session")?,
-                inos: need(holds.inos, "holds.inos")?,
+                inos: read_held(holds.inos)?,
             },
         })
     }

@@ -8,7 +8,7 @@ use crate::ops::is_clusters_own;
 use crate::packed::ListingForm;
 use crate::v1::{self, to_mount, to_node};
 use crate::{CLIENT_MAX, FORMAT_OLDEST, FORMAT_VERSION, SPEAKS};
-use baton_core::limits::{COMMANDS_MESSAGE_BYTES, SESSION_WINDOW};
+use baton_core::limits::{COMMANDS_MESSAGE_BYTES, ORPHANS_AT_ONCE, SESSION_WINDOW};
 use baton_core::meta::{
     Op, Query,
     ops::{SliceRef, WriteData},
@@ -88,6 +88,12 @@ pub(crate) fn read_question(wire: v1::Question) -> Result<(u64, Cred, Query), Ba
 
 pub(crate) fn wire_who_holds(round: u64, inos: Vec<Ino>) -> v1::WhoHolds {
     v1::WhoHolds { round, inos: inos.into_wire() }
+}
+
+/// Reads the removed files that a mount has open. A follower passes them on, in a message that has a limit too.
+pub(crate) fn read_held(inos: Vec<u64>) -> Result<Vec<Ino>, BadMessage> {
+    at_most(inos.len(), ORPHANS_AT_ONCE, "holds.inos")?;
+    need(inos, "holds.inos")
 }
 
 pub(crate) fn read_client(client: String) -> Result<String, BadMessage> {
@@ -181,7 +187,7 @@ impl TryFrom<v1::ToNode> for ToNode {
             Is::Returned(objects) => ToNode::Returned(read_objects(objects)?),
             Is::Empty(_) => ToNode::Empty,
             Is::Alive(_) => ToNode::Alive,
-            Is::Holds(holds) => ToNode::Holds { round: holds.round, inos: need(holds.inos, "holds.inos")? },
+            Is::Holds(holds) => ToNode::Holds { round: holds.round, inos: read_held(holds.inos)? },
             Is::Uses(to_node::Uses { question, open, writes }) => ToNode::Uses { question, open, writes },
             Is::Goodbye(_) => ToNode::Goodbye,
         })

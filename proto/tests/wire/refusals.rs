@@ -181,6 +181,15 @@ fn a_list_of_commands_is_as_long_as_the_window() {
 }
 
 #[test]
+fn a_mount_holds_no_more_removed_files_than_a_round_asks_about() {
+    for (n, good) in [(ORPHANS_AT_ONCE, true), (ORPHANS_AT_ONCE + 1, false)] {
+        let (round, session, inos) = (1, SessionId(1), vec![DIR; n]);
+        assert_eq!(ToNode::try_from(v1::ToNode::from(ToNode::Holds { round, inos: inos.clone() })).is_ok(), good);
+        assert_eq!(ToPeer::try_from(v1::ToPeer::from(ToPeer::Holds { round, session, inos })).is_ok(), good);
+    }
+}
+
+#[test]
 fn missing_and_invalid_names() {
     assert_eq!(refused(Unlink { dir: Ino(0), name: name() }), at("op.Unlink.dir"));
     let mut wire = wire_command(Unlink { dir: DIR, name: name() });

@@ -6,11 +6,10 @@
 //! them has open are reaped ([`super::reaping`]). Sessions that begin later cannot have them open. So no open and no
 //! close ever costs a commit.
 
+use crate::limits::ORPHANS_AT_ONCE;
 use crate::types::{Ino, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The most orphans in one round.
-const ROUND_MAX: usize = 8_192;
 /// If answers to a round are missing after this long, the question is repeated. An orphan that a program has open is
 /// also asked about again after this long.
 const AGAIN_US: u64 = 1_000_000;
@@ -68,7 +67,7 @@ impl Orphans {
     /// Takes the orphans that are due, the oldest first.
     fn take_due(&mut self, now: u64) -> BTreeSet<Ino> {
         let mut taken = BTreeSet::new();
-        while taken.len() < ROUND_MAX
+        while taken.len() < ORPHANS_AT_ONCE
             && let Some((_, ino)) = self.due.first().filter(|(at, _)| *at <= now)
         {
             taken.insert(*ino);
