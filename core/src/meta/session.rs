@@ -23,6 +23,18 @@ pub enum Reply {
     NeedGroups,
 }
 
+impl Reply {
+    /// Returns the approximate size of the reply in bytes.
+    pub fn weight(&self) -> usize {
+        let bytes = match self {
+            Reply::Done(Answer::Records { records, .. }) => records.len(),
+            Reply::Done(Answer::Broken(locks)) => size_of_val(&locks[..]),
+            _ => 0,
+        };
+        bytes + 256
+    }
+}
+
 /// The state of a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {

@@ -12,11 +12,14 @@ use std::sync::Arc;
 /// The limits for one message to the leader: the number of commands, and approximately the bytes. Both are small
 /// because [`has_room`] goes through all commands of the message each time.
 const COMMANDS_TOGETHER: usize = 64;
+/// The limit of bytes holds for replies too.
 const BYTES_TOGETHER: usize = 1 << 20;
 
 #[derive(Default)]
 pub(super) struct Outbox {
     outputs: Vec<Output>,
+    /// The weight of the latest message with replies.
+    replied: usize,
     /// The newest version of anything on this node's disk.
     pub(super) keeps: u32,
     /// The work that the step has done.
@@ -70,19 +73,35 @@ impl Outbox {
 
     /// Sends a mount the reply to a command.
     pub(super) fn reply(&mut self, conn: Conn, number: u64, reply: Reply) {
+        let weight = reply.weight();
         match self.outputs.last_mut() {
-            Some(Output::Mount { conn: last, message: ToMount::Replies(replies) }) if *last == conn => {
+            Some(Output::Mount { conn: last, message: ToMount::Replies(replies) })
+                if *last == conn && self.replied < BYTES_TOGETHER =>
+            {
                 replies.push((number, reply));
+                self.replied += weight;
             }
-            _ => self.tell(conn, ToMount::Replies(vec![(number, reply)])),
+            _ => {
+                self.tell(conn, ToMount::Replies(vec![(number, reply)]));
+                self.replied = weight;
+            }
         }
     }
 
     /// Sends a node the reply to a command that came through it.
     pub(super) fn reply_through(&mut self, to: NodeId, reply: (SessionId, u64, Reply)) {
+        let weight = reply.2.weight();
         match self.outputs.last_mut() {
-            Some(Output::Peer { to: last, message: ToPeer::Replies(replies) }) if *last == to => replies.push(reply),
-            _ => self.send(to, ToPeer::Replies(vec![reply])),
+            Some(Output::Peer { to: last, message: ToPeer::Replies(replies) })
+                if *last == to && self.replied < BYTES_TOGETHER =>
+            {
+                replies.push(reply);
+                self.replied += weight;
+            }
+            _ => {
+                self.send(to, ToPeer::Replies(vec![reply]));
+                self.replied = weight;
+            }
         }
     }
 
@@ -141,4 +160,25 @@ impl Outbox {
 /// Whether another command may go into the same message. The receiver would refuse a message that is too large.
 fn has_room(commands: &[Command]) -> bool {
     commands.len() < COMMANDS_TOGETHER && commands.iter().map(Command::weight).sum::<usize>() < BYTES_TOGETHER
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::Answer;
+
+    /// The records of a directory with 1,024 long names are that large, and a mount may ask for many again at once.
+    #[test]
+    fn long_replies_are_spread_over_messages_in_their_order() {
+        let reply = Reply::Done(Answer::Records { answer: Box::new(Answer::Done), records: vec![0; 270_000].into() });
+        let mut out = Outbox::default();
+        (0..40).for_each(|number| out.reply(Conn(1), number, reply.clone()));
+        (40..80).for_each(|number| out.reply_through(NodeId(2), (SessionId(1), number, reply.clone())));
+        let numbers = out.take().into_iter().map(|output| match output {
+            Output::Mount { message: ToMount::Replies(all), .. } => Vec::from_iter(all.iter().map(|reply| reply.0)),
+            Output::Peer { message: ToPeer::Replies(all), .. } => Vec::from_iter(all.iter().map(|reply| reply.1)),
+            _ => Vec::new(),
+        });
+        assert!(numbers.eq(Vec::from_iter(0..80).chunks(4)));
+    }
 }
