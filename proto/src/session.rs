@@ -68,6 +68,7 @@ fn room_for(command: &Command) -> usize {
             WriteData::Inline(bytes) => bytes.len(),
             WriteData::Slice(of) => slice(of),
         },
+        Op::CreateWhole(create) => create.data.len(),
         Op::Symlink(link) => link.target.len(),
         Op::SetXattr(set) => set.value.len(),
         Op::PlaceSlice(place) => place.nodes.len() * VARINT64_MAX,
