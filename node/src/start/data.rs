@@ -42,6 +42,8 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
         }
         opened => opened?,
     };
+    // A single node goes on if its state passes the checks. It must not be rebuilt later, when others have joined.
+    folder.forget_rebuild()?;
     if recovered.has_lost_writes {
         give_up_vote(&mut folder, config)?;
     }
@@ -211,6 +213,10 @@ mod tests {
         config
     }
 
+    fn alone(config: &NodeConfig) -> NodeConfig {
+        NodeConfig { peers: [(config.id, config.listen.clone())].into(), ..config.clone() }
+    }
+
     #[test]
     fn a_node_that_ended_between_a_snapshot_and_the_end_of_its_log_votes_if_nothing_else_is_missing() {
         // Writes that were under way may add entries, or replace those that are not committed.
@@ -243,6 +249,15 @@ mod tests {
         std::fs::write(config.data.join("vote-anyway"), "").unwrap();
         assert!(open(&config).unwrap().folder.is_member());
         assert!(!config.data.join("vote-anyway").exists());
+    }
+
+    #[test]
+    fn a_passing_fault_of_a_single_node_sets_nothing_aside_after_others_have_joined() {
+        let dir = tempfile::tempdir().unwrap();
+        let three = folder(dir.path(), 5);
+        DataFolder::open(&three.data, three.id).unwrap().ask_for_rebuild().unwrap();
+        drop(open(&alone(&three)).unwrap());
+        assert_eq!(open(&three).unwrap().state.applied().index, 9);
     }
 
     #[test]

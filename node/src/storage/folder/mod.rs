@@ -182,6 +182,15 @@ impl DataFolder {
         self.path.join(REBUILD).exists()
     }
 
+    /// Withdraws the request for a rebuild, if there is one. Durable when this returns.
+    pub fn forget_rebuild(&self) -> Result<(), FolderError> {
+        let path = self.path.join(REBUILD);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| sync_folder(&self.path)).map_err(FolderError::io("remove", &path)),
+        }
+    }
+
     /// Returns whether an operator has accepted the loss of the log's last writes. That counts for one start.
     pub fn take_vote_anyway(&self) -> bool {
         fs::remove_file(self.path.join(VOTE_ANYWAY)).is_ok()
@@ -202,12 +211,10 @@ impl DataFolder {
                     fs::rename(&path, aside.join(name))?;
                 }
             }
-            match fs::remove_file(self.path.join(REBUILD)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-                _ => sync_folder(&self.path),
-            }
+            sync_folder(&self.path)
         };
         move_away().map_err(FolderError::io("move the damaged files to", &aside))?;
+        self.forget_rebuild()?;
         Ok(aside)
     }
 
