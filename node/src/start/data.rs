@@ -40,6 +40,12 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
             );
             open_log_and_state(&folder)?
         }
+        // The state's file is valid only after its second write, and nothing was acknowledged so far.
+        Err(error) if error.is_damage() && !folder.is_member() && folder.cluster().is_none() => {
+            let aside = folder.set_aside()?;
+            tracing::warn!("the first start was cut short: its files were moved to {}", aside.display());
+            open_log_and_state(&folder)?
+        }
         opened => opened?,
     };
     // A single node goes on if its state passes the checks. It must not be rebuilt later, when others have joined.
@@ -258,6 +264,19 @@ mod tests {
         DataFolder::open(&three.data, three.id).unwrap().ask_for_rebuild().unwrap();
         drop(open(&alone(&three)).unwrap());
         assert_eq!(open(&three).unwrap().state.applied().index, 9);
+    }
+
+    #[test]
+    fn a_single_node_begins_anew_without_a_valid_state_only_if_it_never_was_in_a_cluster() {
+        for was_member in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut config = alone(&folder(dir.path(), 5));
+            if !was_member {
+                config.data = dir.path().join("new");
+            }
+            std::fs::write(DataFolder::open(&config.data, config.id).unwrap().state(), vec![0; 1 << 20]).unwrap();
+            assert_eq!(open(&config).is_err(), was_member);
+        }
     }
 
     #[test]
