@@ -18,7 +18,7 @@ pub(super) enum NotTaken {
     Storage(#[from] StorageError),
     #[error("{0}")]
     Giver(String),
-    #[error("the disk is full")]
+    #[error("the disk has no room for a second state beside its own (see \"Full disk\" in docs/operations.md)")]
     NoRoom,
     #[error("the node ends")]
     Ending,
