@@ -145,7 +145,7 @@ impl Tree {
         }
     }
 
-    /// Creates a file that gets its name when it has all bytes. Fails if the name exists, and leaves no incomplete file.
+    /// Creates a file that gets its name when it has all bytes. Fails if the name exists, and leaves nothing behind.
     pub fn store_new(&self, (dir, name): (Ino, &Name), mode: u16, source: impl Read) -> Result<(), Why> {
         let part = unique_part_name(Some(name));
         self.stage((dir, &part), mode, None, source, |_| {})?;

@@ -125,8 +125,8 @@ impl Sizes {
         })
     }
 
-    /// Passes on the outcome of a write or a copy. The kernel believes that the bytes went to `at`, also after an append. A
-    /// write of mapped pages has no such position, because it never changes the size.
+    /// Passes on the outcome of a write or a copy. The kernel believes that the bytes went to `at`, also after an
+    /// append. A write of mapped pages has no such position, because it never changes the size.
     pub(super) fn wrote<R: Refuse>(
         self: Arc<Self>,
         who: Who,
