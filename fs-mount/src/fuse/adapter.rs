@@ -18,10 +18,11 @@ use baton_core::meta::ops::*;
 use baton_core::mount::{Call, Done};
 use bytes::Bytes;
 use fuser::{
-    CopyFileRangeFlags, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, Forget, INodeNo, KernelConfig,
-    LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyLseek, ReplyOpen, ReplyStatfs,
-    ReplyWrite, ReplyXattr, Request, RequestId, SecurityContext, Whence, WriteFlags, XattrFlags,
+    CopyFileRangeFlags, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, Forget, INodeNo, IoctlFlags,
+    KernelConfig, LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCopyFileRange, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek,
+    ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, RequestId, SecurityContext, Whence, WriteFlags,
+    XattrFlags,
 };
 use std::ffi::OsStr;
 use std::path::Path;
@@ -420,6 +421,22 @@ impl<C: Caller> Filesystem for Adapter<C> {
     fn removexattr(&self, request: &Request, number: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let call = xattr_name(name).map(|name| change(RemoveXattr { ino: self.root.ino(number), name }));
         self.carry(request, call, reply, answer::empty);
+    }
+
+    /// Refuses every request. Many programs ask after each `open` whether the file is a terminal.
+    fn ioctl(
+        &self,
+        _request: &Request,
+        _number: INodeNo,
+        _fh: FileHandle,
+        _flags: IoctlFlags,
+        _command: u32,
+        _data: &[u8],
+        _room: u32,
+        reply: ReplyIoctl,
+    ) {
+        reply.error(fuser::Errno::ENOTTY);
+        self.polling.await_request();
     }
 
     fn fallocate(

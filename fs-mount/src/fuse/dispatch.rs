@@ -158,7 +158,12 @@ impl<C: Caller> Adapter<C> {
         finish: impl FnOnce(R, Result<Done, Errno>, Kept) + Send + 'static,
     ) {
         match call {
-            Err(errno) => reply.refuse(errno),
+            Err(errno) => {
+                reply.refuse(errno);
+                // It may hold room, and this thread may rest.
+                drop(finish);
+                self.polling.await_request();
+            }
             Ok(call) => self.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept))),
         }
     }
