@@ -33,6 +33,7 @@ fn a_deep_check_reads_the_disk_and_not_the_page_cache() {
     std::fs::write(mount.path("file"), &bytes).unwrap();
     mount.sync();
     cluster.deep_check(&[]).unwrap();
+    assert!(std::fs::read(cluster.mount().path("file")).unwrap() == bytes);
     let _cached = keep_cached(&disk.path().join("node/slices/00000001.slices"));
     let image = std::fs::read(disk.image()).unwrap();
     let at = image.windows(16).position(|window| window[0] == bytes[0] && *window == bytes[..16]).unwrap();
