@@ -55,22 +55,22 @@ impl Here {
         let Some(file) = gone_is_none(self.place(path).and_then(|place| place.open(OFlags::RDONLY)))? else {
             return Ok(None);
         };
-        if identity(&file.metadata()?) != thing.id {
+        let about = file.metadata()?;
+        if identity(&about) != thing.id {
             return Ok(None);
         }
-        self.marks.learn(&file)?;
+        self.marks.learn(&file, &about)?;
         Ok(Some(file))
     }
 
     /// Gives a fetched file its hidden name. Returns the file as it was before a program could change it.
     pub(super) fn publish(&self, fetched: &Draft, path: &[u8]) -> io::Result<Thing> {
         let place = self.place(path)?;
-        self.marks.learn(&fetched.file)?;
         let before = fetched.file.metadata()?;
-        let thing = self.file(&before, || fetched.file.try_clone())?;
+        let body = Body::File { size: before.len(), mark: self.marks.learn(&fetched.file, &before)? };
         place.publish(fetched)?;
         self.marks.touched(&before, &fetched.file.metadata()?)?;
-        Ok(thing)
+        Ok(thing_of(&before, modified(&before), body))
     }
 
     /// Gives new names to files that programs wrote to after the files were replaced or removed. With `all`, files that

@@ -38,7 +38,7 @@ impl Marks {
         let is_it = |file: &File| file.metadata().is_ok_and(|about| identity(&about) == id);
         let read = || open().ok().filter(is_it).and_then(|file| checksum(&file, state.size).ok());
         match state.has_size_and_time_of(known.state).then(read).flatten() {
-            Some(sum) => self.record(id, state, sum, now),
+            Some(sum) => self.record(id, Some(known), state, sum, now),
             None => Ok(state.mark(Some(known), None)),
         }
     }
@@ -53,19 +53,17 @@ impl Marks {
         self.0.known(id).filter(|known| !known.state.is_settled()).map(|known| known.sum)
     }
 
-    /// Records the bytes of a file that is about to be in step. Its mark stays the same.
-    pub(super) fn learn(&self, file: &File) -> io::Result<()> {
-        let about = file.metadata()?;
-        let (id, state, now) = (identity(&about), State::of(&about), now());
-        if self.0.known(id).is_none_or(|known| known.state != state) {
-            self.record(id, state, checksum(file, state.size)?, now)?;
+    /// Records the bytes of a file that is about to be in step. Returns its mark, which stays the same.
+    pub(super) fn learn(&self, file: &File, about: &Metadata) -> io::Result<i64> {
+        let (id, state, now) = (identity(about), State::of(about), now());
+        match self.0.known(id) {
+            Some(known) if known.state == state => Ok(known.mark),
+            before => self.record(id, before, state, checksum(file, state.size)?, now),
         }
-        Ok(())
     }
 
     /// Records the checksum of bytes that were read after `now`, and returns their mark.
-    fn record(&self, id: u64, state: State, sum: u32, now: i64) -> io::Result<i64> {
-        let before = self.0.known(id);
+    fn record(&self, id: u64, before: Option<Known>, state: State, sum: u32, now: i64) -> io::Result<i64> {
         let known = Known { state: state.to_record(now), sum, mark: state.mark(before, Some(sum)) };
         if before != Some(known) {
             self.0.knows(id, known)?;
@@ -113,7 +111,7 @@ mod tests {
     fn learnt() -> (Marks, File) {
         let (marks, file) = (Marks(Journal::in_memory()), tempfile::tempfile().unwrap());
         change(&file, "old");
-        marks.learn(&file).unwrap();
+        marks.learn(&file, &file.metadata().unwrap()).unwrap();
         (marks, file)
     }
 
@@ -130,7 +128,7 @@ mod tests {
             change(&file, text);
             let edited = mark(&marks, &file, true);
             assert!(!seen.contains(&edited), "{text}");
-            marks.learn(&file).unwrap();
+            marks.learn(&file, &file.metadata().unwrap()).unwrap();
             assert_eq!(mark(&marks, &file, false), edited);
             seen.push(edited);
         }
@@ -142,7 +140,7 @@ mod tests {
             let (marks, file) = (Marks(Journal::in_memory()), tempfile::tempfile().unwrap());
             file.write_all_at(b"new", 0).unwrap();
             let (about, sum) = (file.metadata().unwrap(), crc32c_append(0, read_then.as_bytes()));
-            let first = marks.record(identity(&about), State::of(&about), sum, modified(&about)).unwrap();
+            let first = marks.record(identity(&about), None, State::of(&about), sum, modified(&about)).unwrap();
             assert_eq!(mark(&marks, &file, true) == first, is_same);
         }
     }
