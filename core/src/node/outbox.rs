@@ -18,8 +18,7 @@ const BYTES_TOGETHER: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Outbox {
     outputs: Vec<Output>,
-    /// The weight of the latest message with replies.
-    replied: usize,
+    replied: Replied,
     /// The newest version of anything on this node's disk.
     pub(super) keeps: u32,
     /// The work that the step has done.
@@ -73,34 +72,30 @@ impl Outbox {
 
     /// Sends a mount the reply to a command.
     pub(super) fn reply(&mut self, conn: Conn, number: u64, reply: Reply) {
-        let weight = reply.weight();
         match self.outputs.last_mut() {
             Some(Output::Mount { conn: last, message: ToMount::Replies(replies) })
-                if *last == conn && self.replied < BYTES_TOGETHER =>
+                if *last == conn && self.replied.takes(&reply) =>
             {
                 replies.push((number, reply));
-                self.replied += weight;
             }
             _ => {
+                self.replied = Replied(reply.weight());
                 self.tell(conn, ToMount::Replies(vec![(number, reply)]));
-                self.replied = weight;
             }
         }
     }
 
     /// Sends a node the reply to a command that came through it.
     pub(super) fn reply_through(&mut self, to: NodeId, reply: (SessionId, u64, Reply)) {
-        let weight = reply.2.weight();
         match self.outputs.last_mut() {
             Some(Output::Peer { to: last, message: ToPeer::Replies(replies) })
-                if *last == to && self.replied < BYTES_TOGETHER =>
+                if *last == to && self.replied.takes(&reply.2) =>
             {
                 replies.push(reply);
-                self.replied += weight;
             }
             _ => {
+                self.replied = Replied(reply.2.weight());
                 self.send(to, ToPeer::Replies(vec![reply]));
-                self.replied = weight;
             }
         }
     }
@@ -154,6 +149,19 @@ impl Outbox {
                 self.outputs.insert(at, Output::Mount { conn, message: copies });
             }
         }
+    }
+}
+
+/// The weight of the latest message with replies.
+#[derive(Default)]
+struct Replied(usize);
+
+impl Replied {
+    /// Adds a reply's weight. Returns whether the message had room for the reply.
+    fn takes(&mut self, reply: &Reply) -> bool {
+        let had_room = self.0 < BYTES_TOGETHER;
+        self.0 += reply.weight();
+        had_room
     }
 }
 
