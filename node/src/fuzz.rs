@@ -94,7 +94,7 @@ proptest! {
         let parts = postcard::from_bytes::<Vec<Part>>(&damaged(postcard::to_vec(&parts).unwrap(), &how));
         let mut import = Import::begin(&dir.path().join("copy")).unwrap();
         if parts.into_iter().flatten().all(|part| import.add(part).is_ok()) {
-            let _refused_or_taken = import.finish(CACHE, None);
+            let _refused_or_taken = import.seal(None).and_then(|sealed| sealed.take_its_place(CACHE));
         }
     }
 

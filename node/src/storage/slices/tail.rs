@@ -46,7 +46,7 @@ struct Queue {
 struct Writer {
     current: Option<Segment>,
     /// Whether the creation of the next segment has failed. Its file may exist, and then counts as the newest one.
-    is_full: bool,
+    has_tried_next: bool,
     next_segment: u32,
     buffers: Buffers,
 }
@@ -61,7 +61,7 @@ impl Tail {
         end: Option<(u32, u64)>,
     ) -> io::Result<Tail> {
         let next_segment = live.keys().max().map_or(1, |newest| newest + 1);
-        let mut writer = Writer { current: None, is_full: false, next_segment, buffers: Buffers::new(1)? };
+        let mut writer = Writer { current: None, has_tried_next: false, next_segment, buffers: Buffers::new(1)? };
         if let Some((number, end)) = end {
             writer.current = Some(Segment::new(number, files.get(number)?, end));
             *live.entry(number).or_default() += 1;
@@ -120,11 +120,11 @@ impl Tail {
         }
         let fits = |current: &Segment| current.end == 0 || current.end + slices[0].room() <= self.segment_bytes;
         let segment = match &mut writer.current {
-            Some(current) if !writer.is_full && fits(current) => current,
+            Some(current) if !writer.has_tried_next && fits(current) => current,
             current => {
-                writer.is_full = true;
+                writer.has_tried_next = true;
                 let next = self.create(writer.next_segment)?;
-                (writer.next_segment, writer.is_full) = (writer.next_segment + 1, false);
+                (writer.next_segment, writer.has_tried_next) = (writer.next_segment + 1, false);
                 current.take().into_iter().for_each(|old| self.close(&old));
                 current.insert(next)
             }

@@ -93,14 +93,8 @@ impl Import {
         })
     }
 
-    /// Replaces the old state with the new one, durably, and opens the new one. A reader that still has the old state
-    /// open sees the old contents, and writes to the old state are lost. `over` is the log's lasting index, if the log
-    /// is to be reset to the new state next.
-    pub fn finish(self, cache_bytes: usize, over: Option<u64>) -> Result<State, StorageError> {
-        self.seal(over)?.take_its_place(cache_bytes)
-    }
-
-    /// Makes the new state durable, without replacing the old one yet.
+    /// Makes the new state durable, without replacing the old one yet. `over` is the log's lasting index, if the log is
+    /// to be reset to the new state next.
     pub fn seal(self, over: Option<u64>) -> Result<Sealed, StorageError> {
         let applied = match self.applied {
             Some(applied) if self.ended => applied,
@@ -144,8 +138,8 @@ pub struct Sealed {
 }
 
 impl Sealed {
-    /// Replaces the old state, and opens the new one. After an error, the new state may already be in place, so that
-    /// writes to the old one are lost.
+    /// Replaces the old state, and opens the new one. A reader of the old state goes on seeing the old contents. After an
+    /// error, the new state may already be in place, so that writes to the old one are lost.
     pub fn take_its_place(self, cache_bytes: usize) -> Result<State, StorageError> {
         let swap = || {
             fs::rename(&self.beside.0, &self.path)?;
@@ -168,7 +162,7 @@ impl State {
         for part in parts {
             import.add(part?)?;
         }
-        import.finish(cache_bytes, Some(over))
+        import.seal(Some(over))?.take_its_place(cache_bytes)
     }
 
     /// Copies the state to a new file without unused room.
