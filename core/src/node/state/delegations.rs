@@ -6,8 +6,8 @@ use crate::meta::ops::{Settle, Write, WriteData};
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
 use crate::protocol::{
-    DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, JOINS_WRITES, REPLAYS_COPY_RANGE,
-    REPLAYS_LONG_WRITES, REVOKES_SOME,
+    BOUNDS_FORWARDS, DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, JOINS_WRITES,
+    REPLAYS_COPY_RANGE, REPLAYS_LONG_WRITES, REVOKES_SOME,
 };
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::Memo;
@@ -81,12 +81,19 @@ impl State {
             && list.rights(list.owner(session)).is_some_and(|rights| rights.may_work_ahead())
     }
 
-    /// Refuses a delegation while the records of earlier ones fill the session's unacknowledged replies.
-    pub(super) fn refuse_hoarding(&self, session: SessionId, op: &Op) -> Option<Errno> {
-        let replies = &self.sessions.get(&session).filter(|_| matches!(op, Op::Delegate(_)))?.replies;
+    /// Refuses a command that would bring further records while earlier ones fill the session's unacknowledged replies.
+    /// All of these are one value of the state, which has to fit into a part of a snapshot.
+    pub(super) fn refuse_hoarding(&self, session: SessionId, op: &Op) -> Option<Reply> {
+        let refusal = match op {
+            Op::Delegate(_) => Reply::Failed(Errno::EAGAIN),
+            // The repetition acknowledges the earlier replies.
+            Op::Forward(_) if self.in_force >= Some(BOUNDS_FORWARDS) => Reply::Done(Answer::Unfinished),
+            _ => return None,
+        };
         let bytes =
             |reply: &Reply| if let Reply::Done(Answer::Records { records, .. }) = reply { records.len() } else { 0 };
-        (replies.iter().map(bytes).sum::<usize>() > SESSION_WINDOW_BYTES).then_some(Errno::EAGAIN)
+        (self.sessions.get(&session)?.replies.iter().map(bytes).sum::<usize>() > SESSION_WINDOW_BYTES)
+            .then_some(refusal)
     }
 
     pub(super) fn load_delegations(&mut self) -> Result<(), Fault> {

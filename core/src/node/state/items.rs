@@ -173,7 +173,7 @@ impl State {
         *self.counts.entry(op.plain().name()).or_default() += 1;
         let refused = self.confine(id, &mut cred, &mut op, load);
         let is_allowed = refused.is_none();
-        let reply = match refused.or_else(|| deny.or_else(|| self.refuse_hoarding(id, &op)).map(Reply::Failed)) {
+        let reply = match refused.or(deny.map(Reply::Failed)).or_else(|| self.refuse_hoarding(id, &op)) {
             Some(refusal) => refusal,
             None => self.run((entry.stamp, Some(id)), &cred, &op, load),
         };

@@ -1,5 +1,5 @@
 use super::*;
-use crate::limits::MERGED_BYTES_MAX;
+use crate::limits::{MERGED_BYTES_MAX, SYMLINK_MAX};
 use crate::meta::locks::LockKind;
 use crate::meta::ops::*;
 use crate::meta::testing::{self, name};
@@ -182,6 +182,31 @@ fn joint_writes_cannot_take_the_slice_of_another_session() {
 
 fn lock(start: u64) -> Lock {
     Lock { ino: FILE, owner: 1, kind: LockKind::Process, pid: 1, start, end: start, exclusive: true, ticket: None }
+}
+
+/// The reply to each change of a delegated link has its target.
+#[test]
+fn a_session_that_acknowledges_nothing_cannot_fill_its_record_with_links() {
+    let mut state = delegated();
+    let Some(Reply::Done(Answer::Reserved(ino))) = act(&mut state, HOLDER, Reserve {}) else { panic!("no numbers") };
+    let symlink = Symlink { dir: Ino::ROOT, name: name("link"), target: vec![b'x'; SYMLINK_MAX].into() };
+    act(&mut state, HOLDER, Forward { op: Box::new(symlink.into()), made: Some(ino), held: vec![], found: vec![] });
+    let chown = SetAttr { ino, uid: Some(1), ..testing::SET_NOTHING };
+    let chown = Op::from(Forward { op: Box::new(chown.into()), made: None, held: vec![ino], found: vec![] });
+    let hoard = |state: &mut State| {
+        let acked = state.sessions[&HOLDER].last;
+        for number in (acked + 1..).take(1_500) {
+            let command = Command { session: HOLDER, number, acked, cred: Cred::ROOT, op: chown.clone() };
+            apply(state, Item::Command { command, deny: None });
+        }
+        postcard::to_vec(&state.sessions[&HOLDER]).unwrap().len()
+    };
+    apply(&mut state, Item::Raise(BOUNDS_FORWARDS - 1));
+    assert!(hoard(&mut state) > SESSION_WINDOW_BYTES * 5 / 4);
+    apply(&mut state, Item::Raise(BOUNDS_FORWARDS));
+    assert_eq!(act(&mut state, HOLDER, chown.clone()), Some(Reply::Done(Answer::Unfinished)));
+    assert_matches!(act(&mut state, HOLDER, chown.clone()), Some(Reply::Done(Answer::Records { .. })));
+    assert!(hoard(&mut state) < SESSION_WINDOW_BYTES * 5 / 4);
 }
 
 /// Returns the file, and asks for it again. Returns whether its locks came with it.
