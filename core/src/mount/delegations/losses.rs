@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const REPEATED_US: u64 = 2_000_000;
 /// Further lost pages of a file are logged only if no others were for this long.
 const LOG_PAUSE_US: u64 = 10_000_000;
-/// The most objects, and the most names.
+/// The most objects, and the most names. Beyond these, only the newer half stays, which has room for any single loss.
 const LOST_MAX: usize = 4 * DELEGATED_MAX;
 
 /// A kind of call that fails after a loss. Each kind fails on its own, because a database relies on its `fsync` even
@@ -33,14 +33,23 @@ pub(crate) enum Report {
 
 const ALL_REPORTS: [Report; 5] = [Report::Sync, Report::Close, Report::Write, Report::Link, Report::Rename];
 
+struct Due {
+    /// The count of objects and names when this one was noted.
+    noted: usize,
+    /// The time of the first report.
+    first: Option<u64>,
+}
+
 #[derive(Default)]
 pub(crate) struct Losses {
-    /// The reports that are due, and the time at which each was first made.
-    due: BTreeMap<(Ino, Report), Option<u64>>,
+    due: BTreeMap<(Ino, Report), Due>,
+    /// The number of objects and names that were ever noted.
+    noted: usize,
     /// The objects that were closed before [`REPEATED_US`] was over.
     closed_early: BTreeSet<Ino>,
-    /// The names that may be missing. A program that opens one again would begin a new file without its first part.
-    names: BTreeSet<(Ino, Name)>,
+    /// The names that may be missing, each with the count when it was noted. A program that opens one again would begin
+    /// a new file without its first part.
+    names: BTreeMap<(Ino, Name), usize>,
     /// The time at which lost pages were last logged.
     logged: u64,
     /// The mounted sub-folder, which takes the place of the root.
@@ -65,9 +74,10 @@ impl Losses {
     }
 
     fn make_due(&mut self, ino: Ino, reports: &[Report]) {
-        self.due.extend(reports.iter().map(|report| ((ino, *report), None)));
-        while self.due.len() > ALL_REPORTS.len() * LOST_MAX {
-            self.due.pop_first();
+        self.noted += 1;
+        self.due.extend(reports.iter().map(|report| ((ino, *report), Due { noted: self.noted, first: None })));
+        if self.due.len() > ALL_REPORTS.len() * LOST_MAX {
+            self.due.retain(|_, due| self.noted - due.noted < LOST_MAX / 2);
         }
     }
 
@@ -80,11 +90,12 @@ impl Losses {
                     op => matches!(op, Op::Unlink(_) | Op::Rmdir(_)),
                 };
                 let key = (dir, name.clone());
-                _ = if is_removed { self.names.remove(&key) } else { self.names.insert(key) };
+                self.noted += 1;
+                _ = if is_removed { self.names.remove(&key) } else { self.names.insert(key, self.noted) };
             }
         }
-        while self.names.len() > LOST_MAX {
-            self.names.pop_first();
+        if self.names.len() > LOST_MAX {
+            self.names.retain(|_, noted| self.noted - *noted < LOST_MAX / 2);
         }
     }
 
@@ -100,7 +111,7 @@ impl Losses {
     pub(crate) fn report(&mut self, ino: Ino, report: Report, now: u64) -> bool {
         let key = (ino, report);
         match report {
-            Report::Sync | Report::Close => self.due.get_mut(&key).map(|first| first.get_or_insert(now)).is_some(),
+            Report::Sync | Report::Close => self.due.get_mut(&key).map(|due| due.first.get_or_insert(now)).is_some(),
             Report::Write | Report::Link | Report::Rename => self.due.remove(&key).is_some(),
         }
     }
@@ -113,7 +124,7 @@ impl Losses {
         }
         let mut was_lost = false;
         for (dir, name) in op.names() {
-            was_lost |= self.names.remove(&(dir, name.clone()));
+            was_lost |= self.names.remove(&(dir, name.clone())).is_some();
         }
         match op {
             // A build that makes its files anew must not stop once for each of them.
@@ -125,10 +136,10 @@ impl Losses {
     /// Notes that the last program has closed the object.
     pub(crate) fn closed(&mut self, ino: Ino, by_writer: bool, now: u64) {
         for key in [(ino, Report::Sync), (ino, Report::Close)] {
-            match self.due.get(&key) {
-                Some(Some(first)) if !by_writer && now < first + REPEATED_US => _ = self.closed_early.insert(ino),
-                Some(Some(_)) => _ = self.due.remove(&key),
-                _ => {}
+            match self.due.get(&key).and_then(|due| due.first) {
+                Some(first) if !by_writer && now < first + REPEATED_US => _ = self.closed_early.insert(ino),
+                Some(_) => _ = self.due.remove(&key),
+                None => {}
             }
         }
     }
@@ -136,5 +147,35 @@ impl Losses {
     pub(super) fn tick(&mut self, handles: &Handles, now: u64) {
         let closed = std::mem::take(&mut self.closed_early).into_iter().filter(|ino| !handles.have(*ino));
         closed.for_each(|ino| self.closed(ino, false, now));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::ops::{Mkdir, Replay};
+    use crate::types::Stamp;
+
+    const OLD: Ino = Ino(5);
+
+    /// Returns as many objects as there is room for. Files whose creation was lost are never reported, and add up.
+    fn newer() -> impl Iterator<Item = Ino> {
+        (1_000..).take(LOST_MAX).map(Ino)
+    }
+
+    #[test]
+    fn the_loss_of_an_old_file_is_reported_after_very_many_others() {
+        let mut losses = Losses::default();
+        newer().chain([Ino::ROOT, OLD]).for_each(|ino| losses.add(ino));
+        assert_eq!([Ino::ROOT, OLD, Ino(1_000)].map(|ino| losses.report(ino, Report::Sync, 0)), [true, true, false]);
+    }
+
+    #[test]
+    fn a_lost_name_in_an_old_directory_is_reported_after_very_many_others() {
+        let mkdir = |dir| Op::from(Mkdir { dir, name: Name::first(), mode: 0o755 });
+        let replay = |dir| Replay { op: mkdir(dir).into(), stamp: Stamp::default(), made: None, merged: 0, outcome: 0 };
+        let mut losses = Losses::default();
+        newer().chain([OLD]).for_each(|dir| losses.add_names([&replay(dir).into()].into_iter()));
+        assert_eq!([OLD, Ino(1_000)].map(|dir| losses.report_name(&mkdir(dir))), [true, false]);
     }
 }
