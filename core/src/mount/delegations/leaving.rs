@@ -21,7 +21,7 @@ const CROWDED_US: u64 = 1_000_000;
 /// The time for which [`Delegations::keep_unused`] lasts: a far mount has repeated its question by then.
 const KEPT_US: u64 = 2_000_000;
 const SWEEP_US: u64 = 200_000;
-/// The most directories with older names of delegated files that are remembered.
+/// Beyond this many directories with older names of delegated files, a file goes back when it gets a further name.
 const OLDER_PARENTS_MAX: usize = 4 * DELEGATED_MAX;
 
 impl Delegations {
@@ -176,10 +176,11 @@ impl Delegations {
         };
         for &ino in used {
             let file = self.records.inode(ino).filter(|file| file.kind != Kind::Directory && file.nlink >= names_min);
-            self.older_parents.extend(file.map(|file| (ino, file.parent)));
-        }
-        while self.older_parents.len() > OLDER_PARENTS_MAX {
-            self.older_parents.pop_first();
+            let Some(file) = file else { continue };
+            self.older_parents.insert((ino, file.parent));
+            if self.older_parents.len() > OLDER_PARENTS_MAX {
+                self.leaving.insert(ino);
+            }
         }
     }
 
@@ -269,14 +270,16 @@ mod tests {
 
     #[test]
     fn a_loss_is_reported_for_the_directory_of_an_older_name_until_the_return_is_applied() {
-        for is_applied in [false, true] {
+        for (is_applied, others) in [(false, 0), (true, 0), (false, OLDER_PARENTS_MAX)] {
             let (mut world, mut holder) = (World::new(), Delegations::default());
             let (file, [stage, other]) = (world.file("f"), [Ino(8), Ino(9)]);
+            holder.older_parents.extend((100..).take(others).map(|ino| (Ino(ino), other)));
             let record = |parent| [(Key::Inode(file), Some(Value::Inode(Inode { parent, ..world.inode(file) })))];
             holder.records.keep(record(stage), 0);
             let link = holder.forward(Link { ino: file, dir: other, name: name("f") }.into(), vec![file, other], 0);
             holder.records.keep(record(other), 0);
             holder.unpin(&link, 0);
+            assert_eq!(holder.ready_to_leave(0).contains(&file), others > 0);
             for back in holder.leave(&[file]).into_iter().filter(|_| is_applied) {
                 holder.unpin(&back.into(), 0);
             }
