@@ -149,6 +149,7 @@ impl Locations {
 
     fn rename(&mut self, from: Location, to: Location, how: RenameHow) {
         let (moved, there) = (self.at.get(&from).copied(), self.at.get(&to).copied());
+        let shown = [moved, there].map(|ino| self.shown.get(&ino?).cloned());
         self.remove(&from);
         self.displace(&to);
         if let Some(ino) = moved {
@@ -157,6 +158,7 @@ impl Locations {
         if let (Some(ino), RenameHow::Exchange) = (there, how) {
             self.put(ino, from);
         }
+        shown.iter().flatten().for_each(|attr| self.show(attr));
     }
 
     /// Whether the kernel may have a directory under this name.

@@ -137,6 +137,18 @@ fn a_directory_stays_in_its_place_where_nobody_can_be_asked() {
 }
 
 #[test]
+fn a_directory_that_this_mount_has_moved_stays_in_its_new_place_where_nobody_can_be_asked() {
+    let (mut s, how) = (Script::with_x_a(), RenameHow::Replace);
+    s.call(Call::Do(Rename { dir: X, name: name("a"), new_dir: Y, new_name: name("a"), how }.into()));
+    s.done(1);
+    s.mount.hearing.patience = Patience::soft(1_000_000);
+    let call = s.call(look(Y));
+    s.out.clear();
+    s.wait(1_100_000);
+    assert_eq!(s.outcomes(), [(call, Ok(Done::Answer(Answer::Attr(directory()))))]);
+}
+
+#[test]
 fn within_one_directory_nobody_waits() {
     let mut s = Script::connected();
     s.call(made(X));
