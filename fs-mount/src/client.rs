@@ -55,8 +55,16 @@ struct Waiting {
     wait: Option<Wait>,
     /// Whether a signal to the caller ends the call, because the call may wait for other programs.
     interruptible: bool,
+    /// The time of the first such signal. From then on, the call waits only for the cluster.
+    interrupted: Option<Instant>,
     /// The transfers of the call's slices. They end if the call fails, because later writes would wait for them.
     transfers: Vec<AbortHandle>,
+}
+
+impl Waiting {
+    fn needs_cluster_since(&self) -> Option<Instant> {
+        if self.interruptible { self.interrupted } else { Some(self.began) }
+    }
 }
 
 pub struct Client {
@@ -206,12 +214,8 @@ impl Client {
 
     /// Returns the age of the oldest call that waits for the cluster, and not for another program's lock.
     pub fn longest_wait(&self) -> Duration {
-        self.calls()
-            .values()
-            .filter(|call| !call.interruptible)
-            .map(|call| call.began.elapsed())
-            .max()
-            .unwrap_or_default()
+        let since = self.calls().values().filter_map(|call| call.needs_cluster_since()).min();
+        since.map(|since| since.elapsed()).unwrap_or_default()
     }
 
     /// Returns everything counted so far.
@@ -237,8 +241,8 @@ impl Client {
         let id = CallId(self.next_call.fetch_add(1, Ordering::Relaxed));
         let span = tracing::debug_span!("call", id = id.0, what = call.name(), uid = who.uid);
         let (what, interruptible) = (call.name(), call.waits_for_others());
-        let (began, transfers) = (Instant::now(), Vec::new());
-        let waiting = Box::new(Waiting { who, done, what, span, began, wait: None, interruptible, transfers });
+        let (began, wait, interrupted, transfers) = (Instant::now(), None, None, Vec::new());
+        let waiting = Box::new(Waiting { who, done, what, span, began, wait, interruptible, interrupted, transfers });
         {
             let mut calls = self.calls();
             if self.gave_up.load(Ordering::SeqCst) {
@@ -475,7 +479,10 @@ impl Caller for Calls {
 
     fn interrupt(&self, request: u64) -> bool {
         let is_meant = |waiting: &Waiting| waiting.interruptible && waiting.who.request == request;
-        let meant = self.0.calls().iter().find_map(|(call, waiting)| is_meant(waiting).then_some(*call));
+        let meant = self.0.calls().iter_mut().find(|(_, waiting)| is_meant(waiting)).map(|(call, waiting)| {
+            waiting.interrupted.get_or_insert_with(Instant::now);
+            *call
+        });
         let Some(call) = meant else { return false };
         self.0.drive(Input::Interrupt { call });
         true

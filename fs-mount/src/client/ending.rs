@@ -41,7 +41,8 @@ impl Client {
     pub(super) fn noting_loss(self: &Arc<Self>, done: OnDone) -> OnDone {
         let client = self.clone();
         Box::new(move |outcome, kept| {
-            client.has_lost.fetch_or(outcome.is_err() && client.writes_back.load(Ordering::SeqCst), Ordering::SeqCst);
+            let is_ending = client.writes_back.load(Ordering::SeqCst) || client.gave_up.load(Ordering::SeqCst);
+            client.has_lost.fetch_or(outcome.is_err() && is_ending, Ordering::SeqCst);
             done(outcome, kept);
         })
     }
@@ -96,5 +97,46 @@ impl Client {
         if let Some(kernel) = self.kernel.get() {
             kernel.finish();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::fuse::{Caller, Who};
+    use crate::{Calls, Client, ClientOptions};
+    use baton_core::meta::locks::LockKind;
+    use baton_core::meta::ops::WriteAt;
+    use baton_core::mount::{Call, Handle, Patience};
+    use baton_core::types::{Errno, Ino};
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    const WHO: Who = Who { uid: 0, gid: 0, pid: 1, request: 7 };
+    const FILE: Ino = Ino(2);
+
+    fn without_cluster() -> Arc<Client> {
+        Client::new(ClientOptions { client: String::new(), patience: Patience::default() })
+    }
+
+    #[test]
+    fn a_mapped_page_is_lost_if_it_comes_after_the_mount_gave_up() {
+        let client = without_cluster();
+        client.give_up();
+        assert!(client.settle());
+        let write = Call::Write { ino: FILE, at: WriteAt::Offset(0), data: "x".into(), kill_suid: false, mapped: true };
+        assert_eq!(client.call(WHO, write).err(), Some(Errno::EIO));
+        assert!(!client.settle());
+    }
+
+    /// A shutdown frees the programs of a mount only if one of them waits for the cluster.
+    #[test]
+    fn an_interrupted_request_for_a_lock_waits_for_the_cluster() {
+        let (client, handle, kind) = (without_cluster(), Handle(1), LockKind::Process);
+        let lock =
+            Call::Lock { ino: FILE, handle, owner: 1, kind, pid: 1, start: 0, end: 0, exclusive: true, wait: true };
+        client.begin(WHO, lock, Box::new(|_, _| {}));
+        assert_eq!(client.longest_wait(), Duration::ZERO);
+        assert!(Calls(client.clone()).interrupt(WHO.request));
+        assert!(client.longest_wait() > Duration::ZERO);
     }
 }
