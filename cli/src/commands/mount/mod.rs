@@ -38,6 +38,7 @@ const STUCK: Duration = Duration::from_secs(10);
 const STALLED: Duration = Duration::from_secs(2);
 /// Signals within this time count as one. A terminal that closes may send several.
 const AT_ONCE: Duration = Duration::from_secs(1);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Mount the cluster's tree at a directory
 ///
@@ -125,9 +126,12 @@ impl Mount {
             serve_metrics(&self.metrics, &client, &mountpoint)?;
             // The kernel gets the mount only after a node has answered. Until then no program can hang on it, and
             // nothing has to be cleaned up.
-            wait_for_node(&client, &link, &addresses, wait, &told)?;
+            let start = Start { addresses: &addresses, began: Instant::now(), wait, signalled: &told };
+            while !is_ready(&client, &link)? {
+                start.go_on(true)?;
+            }
             let read_only = options.read_only || client.rights().read_only;
-            let options = MountOptions { root: root(&client, &folder)?, read_only, ..options };
+            let options = MountOptions { root: root(&client, &folder, &start)?, read_only, ..options };
             let calls = Arc::new(Calls(client.clone()));
             let mounted = Arc::new(fuse::mount(calls, &mountpoint, &options, fuse_threads())?);
             // Only the automounter's process group may look at its mount point without waiting for the mount. So this
@@ -163,34 +167,45 @@ fn sorted(one: OsString, other: Option<OsString>) -> Result<(Option<String>, OsS
 }
 
 /// Finds the folder that is to be mounted.
-fn root(client: &Arc<Client>, folder: &str) -> Result<Root, Failure> {
+fn root(client: &Arc<Client>, folder: &str, start: &Start<'_>) -> Result<Root, Failure> {
     // With a slash at its end, a path means only a directory.
     let path = TreePath::parse(format!("{folder}/").as_bytes());
     let path = path.map_err(|bad| Failure::Usage(format!("{folder}: {bad}")))?;
     if path.parts().is_empty() {
         return Ok(Root(client.rights().root));
     }
-    Ok(Root(Tree::new(client.clone()).look(&path).map_err(cannot("mount", &path))?.ino))
+    let (tell, found) = channel();
+    std::thread::scope(|scope| {
+        scope.spawn(move || tell.send(Tree::new(client.clone()).look(&path).map_err(cannot("mount", &path))));
+        loop {
+            if let Ok(found) = found.recv_timeout(LOOK_EVERY) {
+                return Ok(Root(found?.ino));
+            }
+            start.go_on(client.is_cluster_silent()).inspect_err(|_| client.give_up())?;
+        }
+    })
 }
 
-fn wait_for_node(
-    client: &Client,
-    link: &GrpcLink,
-    addresses: &[String],
+/// The time before the kernel has the mount.
+struct Start<'a> {
+    addresses: &'a [String],
+    began: Instant,
     wait: Duration,
-    signalled: &Receiver<bool>,
-) -> Result<(), Failure> {
-    let began = Instant::now();
-    while !is_ready(client, link)? {
-        if signalled.try_recv().is_ok() {
+    signalled: &'a Receiver<bool>,
+}
+
+impl Start<'_> {
+    /// Fails after a signal, or if the time is over and the cluster is silent.
+    fn go_on(&self, is_silent: bool) -> Result<(), Failure> {
+        if self.signalled.try_recv().is_ok() {
             return Err(Failure::Failed("interrupted before a node answered; nothing was mounted".into()));
         }
-        if began.elapsed() >= wait {
-            let why = format!("nothing answered at {} for {} s", addresses.join(", "), wait.as_secs());
+        if is_silent && self.began.elapsed() >= self.wait {
+            let why = format!("nothing answered at {} for {} s", self.addresses.join(", "), self.wait.as_secs());
             return Err(Failure::Unreachable(why));
         }
+        Ok(())
     }
-    Ok(())
 }
 
 fn serve_metrics(place: &str, client: &Arc<Client>, mountpoint: &Path) -> Result<(), Failure> {
@@ -213,13 +228,13 @@ fn serve(
 ) -> Result<(), Failure> {
     let (watched, tell) = (mounted.clone(), tell.clone());
     std::thread::spawn(move || {
-        let _ended = watched.join();
+        let _asked_again_below = watched.join();
         let _gone = tell.send(true);
     });
     loop {
         match told.recv_timeout(Duration::from_secs(2)) {
             Ok(false) => return take_away(mounted, client, || take_signal(told)),
-            Ok(true) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            Ok(true) | Err(RecvTimeoutError::Disconnected) => return Ok(mounted.join()?),
             Err(RecvTimeoutError::Timeout) if client.longest_wait() > STUCK && systemd::is_stopping() => {
                 complain!("the machine shuts down, and the cluster does not answer: programs get errors from now on");
                 client.give_up();
@@ -262,7 +277,6 @@ pub(crate) fn take_away(
 /// take any time. `take_signal` returns whether a signal has come that was not taken yet.
 pub(crate) fn leave(client: &Client, mountpoint: &Path, take_signal: impl Fn() -> bool) -> Result<(), Failure> {
     const PATIENCE: Duration = Duration::from_secs(30);
-    const LOOK_EVERY: Duration = Duration::from_millis(50);
     let mut heard = Instant::now();
     if !client.drain(AT_ONCE) {
         // Only a signal after the warning gives changes up.

@@ -1,6 +1,6 @@
 //! Sub-folders as the roots of mounts, and the helper of mount(8). `deploy/check/install` tries fstab and systemd.
 
-use baton_tests::harness::{Cluster, Mount, baton, folder, is_root, sh, try_sh, with_baton};
+use baton_tests::harness::{Cluster, Mount, baton, eventually, folder, is_root, sh, try_sh, with_baton};
 use rustix::fs::{AtFlags, statat};
 use rustix::io::Errno;
 use rustix::process::Signal;
@@ -41,6 +41,23 @@ fn a_mounted_sub_folder_that_was_moved_below_its_own_open_directory_is_a_loop() 
     let open = File::open(part.path("d")).unwrap();
     sh(whole.dir(), "mv top/d d; mv top d/top");
     assert_eq!(statat(&open, "top", AtFlags::empty()).err(), Some(Errno::LOOP));
+}
+
+/// The frozen holder delays the search for the folder until the nodes are gone.
+#[test]
+fn a_signal_ends_the_search_for_a_sub_folder() {
+    let mut cluster = Cluster::start();
+    let mut holder = cluster.mount();
+    sh(holder.dir(), "mkdir -p a/b/c; sync .");
+    let leader = cluster.leader();
+    holder.process().signal(Signal::STOP);
+    let mut part = Mount::begin(&format!("{}:/a/b/c", cluster.addresses()));
+    let has_session = || (cluster.status(leader).mounts.len() == 2).then_some(());
+    eventually("the second mount has a session", Duration::from_secs(30), has_session);
+    cluster.kill_all();
+    holder.process().signal(Signal::CONT);
+    part.process().signal(Signal::TERM);
+    part.process().wait_for_end(Duration::from_secs(20));
 }
 
 #[test]
