@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
 
 const NODES: u64 = 3;
 /// The time for a cluster in one process to answer.
@@ -69,7 +70,7 @@ struct Mount {
 
 impl Up {
     pub(crate) fn run(self, keys: Told) -> Result<(), Failure> {
-        let data = match self.data.or_else(names::data_folder) {
+        let data = match self.data.clone().or_else(names::data_folder) {
             Some(data) => std::path::absolute(data).map_err(Failure::io("find the data folder"))?,
             None => return Err(Failure::Usage("there is no HOME to keep data in: name a folder with --data".into())),
         };
@@ -87,29 +88,10 @@ impl Up {
         for node in &handles {
             jobs::start(node, bulk.handle().clone(), &data.join(format!("node-{}", node.id())), Services::ALL)?;
         }
-        let address = sockets::of_up(&data, NodeId(1)).display().to_string();
         let mut mounts = Vec::new();
-        for mountpoint in &self.mountpoint {
-            mounts.push(mount(mountpoint, &address, self.durable.unwrap_or(DURABLE), &handles, &bulk)?);
-        }
-        // The programs of other machines would not be counted.
-        if self.listen.is_none()
-            && let Some(pace) = processors::share(handles.len())
-        {
-            mounts.iter().for_each(|mount| mount.client.report_to(pace.clone()));
-        }
-        let sockets: Vec<_> =
-            handles.iter().map(|node| sockets::of_up(&data, node.id()).display().to_string()).collect();
-        for (node, socket) in handles.iter().zip(&sockets) {
-            say!("node {} listens on {socket}", node.id());
-        }
-        if !credentials::mine().cluster().is_empty() {
-            invite_first_guest(&[address])?;
-        }
-        let metrics = page(&handles, &mounts, bulk.handle().clone());
-        page::serve(&cluster, sockets, bulk.handle(), Some(&self.metrics), 0, metrics)?;
-        say!("ready");
-        let mut outcome = wait(&mounts, &cluster, &tell, &told);
+        // Programs may use the first mount before a later step fails, so their changes are saved in any case.
+        let mut outcome =
+            self.offer(&mut mounts, &data, &cluster, &bulk).and_then(|()| wait(&mounts, &cluster, &tell, &told));
         let take_signal = || told.try_iter().any(|event| event.is_none());
         for mount in &mounts {
             outcome = outcome.and(take_away(&mount.mounted, &mount.client, take_signal));
@@ -123,6 +105,34 @@ impl Up {
             node.join()?;
         }
         outcome
+    }
+
+    /// Makes the mounts, serves the page, and says that all is ready.
+    fn offer(&self, mounts: &mut Vec<Mount>, data: &Path, cluster: &[Node], bulk: &Runtime) -> Result<(), Failure> {
+        let handles: Vec<NodeHandle> = cluster.iter().map(|node| node.handle().clone()).collect();
+        let address = sockets::of_up(data, NodeId(1)).display().to_string();
+        for mountpoint in &self.mountpoint {
+            let mount = mount(mountpoint, &address, self.durable.unwrap_or(DURABLE), &handles, bulk)?;
+            guard::start(mounts.push_mut(mount).mounted.path())?;
+        }
+        // The programs of other machines would not be counted.
+        if self.listen.is_none()
+            && let Some(pace) = processors::share(handles.len())
+        {
+            mounts.iter().for_each(|mount| mount.client.report_to(pace.clone()));
+        }
+        let sockets: Vec<_> =
+            handles.iter().map(|node| sockets::of_up(data, node.id()).display().to_string()).collect();
+        for (node, socket) in handles.iter().zip(&sockets) {
+            say!("node {} listens on {socket}", node.id());
+        }
+        if !credentials::mine().cluster().is_empty() {
+            invite_first_guest(&[address])?;
+        }
+        let metrics = page(&handles, mounts, bulk.handle().clone());
+        page::serve(cluster, sockets, bulk.handle(), Some(&self.metrics), 0, metrics)?;
+        say!("ready");
+        Ok(())
     }
 }
 
@@ -204,11 +214,7 @@ fn nodes_in(data: &Path, asked: Option<u64>) -> Result<u64, Failure> {
 }
 
 /// Waits until the nodes have elected a leader.
-fn wait_for_leader(
-    nodes: &[NodeHandle],
-    on: &tokio::runtime::Runtime,
-    signalled: &Receiver<Event>,
-) -> Result<(), Failure> {
+fn wait_for_leader(nodes: &[NodeHandle], on: &Runtime, signalled: &Receiver<Event>) -> Result<(), Failure> {
     let began = Instant::now();
     let leads = |node: &NodeHandle| on.block_on(node.status()).is_some_and(|status| status.leader.is_some());
     while !nodes.iter().any(leads) {
@@ -238,7 +244,7 @@ fn mount(
     address: &str,
     durable: Durable,
     nodes: &[NodeHandle],
-    bulk: &tokio::runtime::Runtime,
+    bulk: &Runtime,
 ) -> Result<Mount, Failure> {
     let mountpoint = &fuse::prepare(mountpoint, &MountOptions::default())?;
     let client = Client::new(ClientOptions { client: names::client(mountpoint), patience: Patience::default() });
@@ -250,6 +256,5 @@ fn mount(
     let calls = Arc::new(Calls(client.clone()));
     let options = MountOptions { source: address.to_owned(), ..MountOptions::default() };
     let mounted = fuse::mount(calls, mountpoint, &options, fuse_threads())?;
-    guard::start(mountpoint)?;
     Ok(Mount { mounted: Arc::new(mounted), client, _link: link })
 }
