@@ -27,7 +27,7 @@ pub(crate) struct Identity {
     members: Arc<RwLock<Members>>,
     /// Whether a node of an existing cluster has greeted this one.
     has_met_cluster: Arc<AtomicBool>,
-    /// Peers that refused this node because it belongs to another cluster.
+    /// The peers whose last answer was that this node belongs to another cluster.
     strangers: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
@@ -124,6 +124,12 @@ impl Identity {
     pub(super) fn refused_by(&self, peer: NodeId) -> bool {
         let mut strangers = unpoisoned(self.strangers.lock());
         strangers.insert(peer);
-        strangers.len() * 2 > self.members().nodes.len()
+        let members = self.members();
+        members.nodes.keys().filter(|node| strangers.contains(node)).count() * 2 > members.nodes.len()
+    }
+
+    /// Notes that a peer has returned this node's greeting. Another cluster's node may have had its address before.
+    pub(super) fn greeted_by(&self, peer: NodeId) {
+        unpoisoned(self.strangers.lock()).remove(&peer);
     }
 }

@@ -151,6 +151,7 @@ impl Dialler {
             PeerFrame::Message(_) => return Err("it did not greet".into()),
         };
         tracing::debug!(peer = %self.peer, address, "connected");
+        self.identity.greeted_by(self.peer);
         if self.addresses.found_at(&address) {
             let _stopped = self.events.send(Event::PeerMoved);
         }

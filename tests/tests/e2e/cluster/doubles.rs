@@ -1,6 +1,7 @@
 //! Copied data folders and cloned machines: two processes never take part as one node.
 
-use baton_tests::harness::{Cluster, Process, baton, folder};
+use baton_tests::harness::{Cluster, Process, baton, eventually, folder, sh};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -51,4 +52,31 @@ fn a_second_process_of_a_number_takes_no_part_and_ends_while_the_first_goes_on()
     cluster.kill(2);
     cluster.restart(2);
     cluster.wait_caught_up(2, Duration::from_secs(30));
+}
+
+#[test]
+fn a_node_goes_on_while_one_peer_after_the_other_is_started_with_a_wrong_folder() {
+    let (mut cluster, mut other) = (Cluster::start(), Cluster::start());
+    for formed in [&cluster, &other] {
+        sh(formed.mount().dir(), "touch file; sync file");
+        formed.ids().into_iter().for_each(|id| formed.wait_caught_up(id, Duration::from_secs(30)));
+    }
+    other.kill_all();
+    let swap = |cluster: &mut Cluster, id, peers: String| {
+        cluster.kill(id);
+        cluster.tell_peers(id, &peers);
+        renameat_with(CWD, cluster.data(id), CWD, other.data(id), RenameFlags::EXCHANGE).unwrap();
+        cluster.restart(id);
+    };
+    for id in [2, 3] {
+        let (right, wrong) = (cluster.peers(), other.peers().replace(other.address(id), cluster.address(id)));
+        swap(&mut cluster, id, wrong);
+        let refusal = format!("node {id} refuses this node");
+        eventually(&refusal, Duration::from_secs(30), || cluster.process(1).said().contains(&refusal).then_some(()));
+        swap(&mut cluster, id, right);
+        // A follower catches up only after its leader has greeted it.
+        cluster.lead_from(&[1]);
+        cluster.wait_caught_up(id, Duration::from_secs(30));
+    }
+    assert!(cluster.is_running(1));
 }
