@@ -21,8 +21,9 @@ pub(crate) async fn scrub(own: Arc<OwnSlices>, events: Events) {
         if events.is_closed() {
             return;
         }
-        let scrubbed = own.scrub(position, step_bytes(own.stats().bytes)).await;
-        position = scrubbed.and_then(|scrubbed| scrubbed.next).unwrap_or_default();
+        if let Some(scrubbed) = own.scrub(position, step_bytes(own.stats().bytes)).await {
+            position = scrubbed.next.unwrap_or_default();
+        }
     }
 }
 

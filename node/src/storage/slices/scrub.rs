@@ -35,7 +35,7 @@ pub struct Scrubbed {
 
 impl SliceStore {
     /// Reads slices from the disk, in their order there, until about `budget` bytes were read. Reads at least one
-    /// slice.
+    /// slice. Fails if this process lacks the descriptors or the memory to read one.
     pub fn scrub(&self, from: ScrubPosition, budget: u64) -> Result<Scrubbed, SliceError> {
         let mut scrubbed = Scrubbed::default();
         let last = from.last.or_else(|| unpoisoned(self.index.read()).last_segment());
@@ -47,8 +47,10 @@ impl SliceStore {
                     scrubbed.next = Some(ScrubPosition { segment, offset: location.offset(), last });
                     return Ok(scrubbed);
                 }
-                if let Err(SliceError::Damaged { .. }) = self.read_back(id, location.len) {
-                    scrubbed.damaged.push(id);
+                match self.read_back(id, location.len) {
+                    Err(SliceError::Damaged { .. }) => scrubbed.damaged.push(id),
+                    Err(unread @ SliceError::Io { .. }) => return Err(unread),
+                    _ => {}
                 }
                 scrubbed.slices += 1;
                 scrubbed.bytes += u64::from(location.len);
