@@ -16,6 +16,7 @@ use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::SliceId;
 use baton_proto::Summed;
 use baton_proto::checksum::crc32c;
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
@@ -37,6 +38,9 @@ pub(crate) const OWN_PATIENCE: Duration = Duration::from_millis(300);
 /// The time for which a replica, or this node's own disk, is not asked first after it failed to answer in time.
 pub(crate) const SULK: Duration = Duration::from_secs(3);
 
+/// The number of freed slices that are remembered. A replica is some seconds late at most.
+const FREED_MAX: usize = 16_384;
+
 pub(crate) struct OwnSlices {
     store: Arc<SliceStore>,
     room: Room,
@@ -45,6 +49,8 @@ pub(crate) struct OwnSlices {
     writes: Permits,
     /// Deletions run one at a time. The file system locks a segment for each, and the other threads would spin meanwhile.
     deletions: Permits,
+    /// The slices that files have given up most recently.
+    freed: Arc<Mutex<VecDeque<SliceId>>>,
     /// The time at which a reader last gave up waiting for the disk.
     late: Mutex<Option<Instant>>,
     /// The time at which the disk last answered any request. A busy disk still answers, a hanging one does not.
@@ -64,6 +70,7 @@ impl OwnSlices {
             reads: permits(READS_MAX),
             writes: permits(WRITES_MAX),
             deletions: permits(1),
+            freed: Arc::default(),
             late: Mutex::default(),
             answered,
         }
@@ -119,12 +126,42 @@ impl OwnSlices {
             refuse_if_full(room)?;
             store.put(id, &data, cache).map_err(|error| fault_of(&error))
         };
-        self.act(&self.writes, put).await
+        self.write(id, put).await
     }
 
     /// Stores a good replica, in the place of this node's old one if there is one.
     pub(crate) async fn replace(&self, id: SliceId, data: Summed) -> Result<(), SliceFault> {
-        self.act(&self.writes, move |store, _| store.replace(id, &data).map_err(|error| fault_of(&error))).await
+        self.write(id, move |store, _| store.replace(id, &data).map_err(|error| fault_of(&error))).await
+    }
+
+    /// Stores a replica with `write`, and deletes it again if its slice was freed before or meanwhile.
+    async fn write(
+        &self,
+        id: SliceId,
+        write: impl FnOnce(&SliceStore, &Room) -> Result<(), SliceFault> + Send + 'static,
+    ) -> Result<(), SliceFault> {
+        let freed = self.freed.clone();
+        let write_unless_freed = move |store: &SliceStore, room: &Room| {
+            write(store, room)?;
+            if !unpoisoned(freed.lock()).contains(&id) {
+                return Ok(());
+            }
+            store.delete(id);
+            Err(SliceFault::Missing)
+        };
+        self.act(&self.writes, write_unless_freed).await
+    }
+
+    /// Deletes slices that no file will ever need again. A write does not wait for a slow node, so a replica may still
+    /// be on its way here, and nothing else would delete it before its writer's session ends.
+    pub(crate) async fn free(&self, ids: Vec<SliceId>) {
+        {
+            let mut freed = unpoisoned(self.freed.lock());
+            freed.extend(&ids);
+            let too_many = freed.len().saturating_sub(FREED_MAX);
+            freed.drain(..too_many);
+        }
+        self.delete(ids).await;
     }
 
     /// Deletes slices. Waits for a permit without a time limit, because nobody would repeat the request.
@@ -225,6 +262,21 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use std::sync::mpsc::channel;
     use tokio::task::JoinSet;
+
+    #[tokio::test]
+    async fn a_replica_that_comes_after_its_slice_was_freed_does_not_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Arc::new(SliceStore::open(dir.path()).unwrap().0);
+        let own = OwnSlices::new(store, Room::new(dir.path().to_owned()), tokio::runtime::Handle::current());
+        let [late, repaired, moved] = [1, 2, 3].map(|number| SliceId { session: SessionId(1), number });
+        own.free(vec![late, repaired]).await;
+        own.delete(vec![moved]).await;
+        let data = || Summed::new("x".into());
+        assert_eq!(own.put(late, data(), Cache::Keep).await, Err(SliceFault::Missing));
+        assert_eq!(own.replace(repaired, data()).await, Err(SliceFault::Missing));
+        assert_eq!(own.replace(moved, data()).await, Ok(()));
+        assert_eq!(own.ids(), [moved]);
+    }
 
     #[test]
     fn a_disk_that_hangs_keeps_few_threads_and_is_asked_again_when_one_is_back() {

@@ -274,7 +274,7 @@ impl Runner {
             }
             Output::DropSlices(ids) => {
                 let own = self.own.clone();
-                self.bulk.spawn(async move { own.delete(ids).await });
+                self.bulk.spawn(async move { own.free(ids).await });
             }
             Output::SpareReplica(id) => self.slices.note_spare(id),
             Output::Merge(order) => {
