@@ -15,6 +15,7 @@ mod clock;
 mod fence;
 pub mod fuse;
 mod grpc;
+mod known;
 mod link;
 pub mod metrics;
 mod node;

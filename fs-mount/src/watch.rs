@@ -6,12 +6,12 @@
 //! The leader is preferred, because it is the first to know that a change is committed. The other nodes learn this from
 //! the leader's next message, up to 0.1 s later.
 
+use crate::known::Known;
 use crate::node::{connect, status_of};
 use baton_core::meta::changes::{Batch, Path, Position};
-use baton_core::types::{ClusterId, NODES_MAX};
 use baton_proto::connection::{Credentials, innermost};
 use baton_proto::v1::changes_client::ChangesClient;
-use baton_proto::{Addressee, MESSAGE_MAX, WatchRequest, v1};
+use baton_proto::{MESSAGE_MAX, WatchRequest, v1};
 use std::time::{Duration, Instant};
 use tonic::{Code, Request, Status, Streaming};
 
@@ -44,12 +44,8 @@ pub enum NotWatched {
 pub struct Watch {
     path: Path,
     at: Option<Position>,
-    /// The addresses that the caller gave.
-    told: Vec<String>,
-    /// The addresses that nodes have named since.
-    learned: Vec<String>,
-    /// The first cluster that had a leader. Positions mean other changes in any other one.
-    home: Option<ClusterId>,
+    /// The nodes and their cluster. Positions mean other changes in any other one.
+    known: Known,
     open: Option<Open>,
     me: Credentials,
 }
@@ -64,7 +60,7 @@ struct Open {
 impl Watch {
     /// Watches the changes after a position, or from now on.
     pub fn new(addresses: Vec<String>, me: Credentials, path: &[u8], after: Option<Position>) -> Watch {
-        Watch { path: path.into(), at: after, told: addresses, learned: Vec::new(), home: None, open: None, me }
+        Watch { path: path.into(), at: after, known: Known::new(addresses), open: None, me }
     }
 
     /// Returns the next changes. A result comes at least every second, without changes if there are none. The first
@@ -103,7 +99,7 @@ impl Watch {
         }
     }
 
-    async fn connect(&mut self) -> Result<Open, NotWatched> {
+    async fn connect(&self) -> Result<Open, NotWatched> {
         let began = Instant::now();
         let mut warned = false;
         loop {
@@ -138,11 +134,10 @@ impl Watch {
     }
 
     /// Returns all addresses, the leader's first, and for each whether it is the leader's.
-    async fn in_turn(&mut self) -> Vec<(String, bool)> {
-        let known: Vec<String> = self.told.iter().chain(&self.learned).cloned().collect();
+    async fn in_turn(&self) -> Vec<(String, bool)> {
         let mut asked = tokio::task::JoinSet::new();
-        for address in &known {
-            let (address, me) = (address.clone(), self.me.clone());
+        for address in self.known.all() {
+            let me = self.me.clone();
             asked.spawn(async move {
                 let channel = connect(&address, &me).await.ok()?;
                 Some((address, status_of(channel).await?))
@@ -151,18 +146,20 @@ impl Watch {
         let mut leader = None;
         while let Some(answered) = asked.join_next().await {
             let Ok(Some((address, status))) = answered else { continue };
-            let cluster = status.leader.and(status.cluster).map(ClusterId);
-            self.home = self.home.or(cluster);
+            self.known.learn(&status);
             // Believe only a node that names itself as the leader: the others may not have noticed yet that their
             // leader is lost.
-            if status.leader == Some(status.node) && cluster == self.home {
-                let listed = status.nodes.into_iter().map(|node| node.address).filter(|address| !address.is_empty());
-                self.learned = listed.filter(|address| !self.told.contains(address)).take(NODES_MAX).collect();
+            if status.leader == Some(status.node) && self.known.believes(&status) {
                 leader = Some(address);
                 break;
             }
         }
-        let rest = known.into_iter().filter(|address| Some(address) != leader.as_ref()).map(|address| (address, false));
+        let rest = self
+            .known
+            .all()
+            .into_iter()
+            .filter(|address| Some(address) != leader.as_ref())
+            .map(|address| (address, false));
         leader.clone().map(|address| (address, true)).into_iter().chain(rest).collect()
     }
 
@@ -171,7 +168,7 @@ impl Watch {
         let mut client = ChangesClient::new(channel).max_decoding_message_size(MESSAGE_MAX);
         let mut request =
             Request::new(v1::WatchRequest::from(WatchRequest { path: self.path.clone(), after: self.at }));
-        Addressee::any_node_of(self.home).put_in(request.metadata_mut());
+        self.known.home().put_in(request.metadata_mut());
         let first = async {
             let mut stream = client.watch(request).await?.into_inner();
             let first = stream.message().await?;

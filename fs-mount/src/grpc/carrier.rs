@@ -5,8 +5,8 @@
 //! * a detour fails if it makes fewer replicas than that node did last. Otherwise a node that has lost a peer would be
 //!   the fastest one.
 
-use super::known::Known;
 use super::routes::{Detour, Offer, Routes, Transfer};
+use crate::known::Known;
 use crate::node::connect;
 use crate::poison::unpoisoned;
 use baton_core::mount::{SliceFault, SlicePart};

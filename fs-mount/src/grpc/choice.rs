@@ -1,7 +1,7 @@
 //! Chooses the node that serves a mount. The leader is preferred, because it can answer without asking another node.
 
 use super::carrier::Carrier;
-use super::known::Known;
+use crate::known::Known;
 use crate::node::{connect, status_of};
 use baton_core::types::ClusterId;
 use baton_proto::connection::Credentials;

@@ -9,12 +9,12 @@
 mod cache;
 mod carrier;
 mod choice;
-mod known;
 mod routes;
 mod slices;
 mod stream;
 
 use crate::client::Client;
+use crate::known::Known;
 use crate::link::{Link, OnParts, OnPlaced};
 use baton_core::mount::SlicePart;
 use baton_core::session::ToNode;
@@ -22,7 +22,6 @@ use baton_core::types::{Ino, SliceId};
 use baton_proto::connection::{Credentials, is_socket};
 use bytes::Bytes;
 pub use choice::Moves;
-use known::Known;
 use slices::{Bulk, Slices};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -2,9 +2,9 @@
 
 use super::carrier::Carrier;
 use super::choice::{Moves, another, find_better};
-use super::known::Known;
 use super::slices::Bulk;
 use crate::client::Client;
+use crate::known::Known;
 use crate::node::connect_twice;
 use crate::poison::unpoisoned;
 use baton_core::mount::Input;

@@ -214,3 +214,15 @@ fn a_watcher_ends_when_its_cluster_is_made_anew() {
     assert!(!watcher.wait_for_end(SOON).success());
     assert!(watcher.said().contains("belongs to another cluster"), "{}", watcher.said());
 }
+
+#[test]
+fn a_watcher_that_was_given_only_a_follower_goes_on_without_it() {
+    need_fuse();
+    let mut cluster = Cluster::start();
+    let (mount, follower) = (cluster.mount(), cluster.follower());
+    cluster.wait_caught_up(follower, SOON);
+    let watcher = watch_at(cluster.address(follower), &[]);
+    cluster.kill(follower);
+    sh(mount.dir(), "mkdir a");
+    wait_for(&watcher, &["created /a"]);
+}
