@@ -106,7 +106,10 @@ impl Tree {
     pub fn append(&self, path: &TreePath, mode: u16, data: &Bytes) -> Result<(), Why> {
         loop {
             let file = match self.look(path) {
-                Ok(found) => self.open_for(found.ino, false, true)?,
+                Ok(found) => match self.open_for(found.ino, false, true) {
+                    Err(Errno::ESTALE) => continue,
+                    file => file?,
+                },
                 Err(why) if why.is(Errno::ENOENT) => {
                     let (dir, name) = self.place_for_file(path)?;
                     self.create_or_open(dir, name, mode, false)?
