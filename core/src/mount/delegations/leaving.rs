@@ -200,7 +200,8 @@ impl Delegations {
                 ino = self.parent_of(ino).or(self.parents.get(&ino).copied()).unwrap_or(Ino::ROOT);
             }
         }
-        lost.into_iter().for_each(|ino| self.losses.add(ino));
+        // The root and other old objects come last, so their reports stay longest.
+        lost.into_iter().rev().for_each(|ino| self.losses.add(ino));
         let Delegations { durable, losses, closed_until, records, loading, .. } = std::mem::take(self);
         *self = Delegations { durable, losses, closed_until, records, loading, ..Delegations::default() };
         self.loading.stop();

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const REPEATED_US: u64 = 2_000_000;
 /// Further lost pages of a file are logged only if no others were for this long.
 const LOG_PAUSE_US: u64 = 10_000_000;
-/// The most objects, and the most names. Beyond these, only the newer half stays, which has room for any single loss.
+/// The most objects, and the most names. Beyond these, only the newer half stays.
 const LOST_MAX: usize = 4 * DELEGATED_MAX;
 
 /// A kind of call that fails after a loss. Each kind fails on its own, because a database relies on its `fsync` even
