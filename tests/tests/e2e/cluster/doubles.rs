@@ -74,8 +74,9 @@ fn a_node_goes_on_while_one_peer_after_the_other_is_started_with_a_wrong_folder(
         let refusal = format!("node {id} refuses this node");
         eventually(&refusal, Duration::from_secs(30), || cluster.process(1).said().contains(&refusal).then_some(()));
         swap(&mut cluster, id, right);
-        // A follower catches up only after its leader has greeted it.
+        // A follower gets a new entry only after its leader has greeted it.
         cluster.lead_from(&[1]);
+        sh(cluster.mount().dir(), &format!("touch {id}; sync {id}"));
         cluster.wait_caught_up(id, Duration::from_secs(30));
     }
     assert!(cluster.is_running(1));
