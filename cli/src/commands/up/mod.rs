@@ -174,7 +174,7 @@ fn wait(mounts: &[Mount], cluster: &[Node], tell: &Sender<Event>, told: &Receive
             Ok(Some(_)) => {
                 gone += 1;
                 if gone == mounts.len() {
-                    return Ok(());
+                    return Ok(mounts.iter().try_for_each(|mount| mount.mounted.join())?);
                 }
             }
             Err(RecvTimeoutError::Timeout) => {
