@@ -30,7 +30,8 @@ impl Known {
         Addressee::any_node_of(self.home.get().copied())
     }
 
-    /// Whether this is the status of a node that knows a leader of the home cluster. The first such cluster becomes that.
+    /// Whether this is the status of a node that knows a leader of the home cluster. The first cluster with a leader
+    /// becomes the home.
     pub(crate) fn believes(&self, status: &v1::StatusReply) -> bool {
         status
             .leader

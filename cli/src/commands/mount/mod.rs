@@ -198,7 +198,7 @@ impl Start<'_> {
     /// Fails after a signal, or if the time is over and the cluster is silent.
     fn go_on(&self, is_silent: bool) -> Result<(), Failure> {
         if self.signalled.try_recv().is_ok() {
-            return Err(Failure::Failed("interrupted before a node answered; nothing was mounted".into()));
+            return Err(Failure::Failed("interrupted while waiting for the cluster; nothing was mounted".into()));
         }
         if is_silent && self.began.elapsed() >= self.wait {
             let why = format!("nothing answered at {} for {} s", self.addresses.join(", "), self.wait.as_secs());
