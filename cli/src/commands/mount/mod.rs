@@ -176,10 +176,10 @@ fn root(client: &Arc<Client>, folder: &str, start: &Start<'_>) -> Result<Root, F
     }
     let (tell, found) = channel();
     std::thread::scope(|scope| {
-        scope.spawn(move || tell.send(Tree::new(client.clone()).look(&path).map_err(cannot("mount", &path))));
+        scope.spawn(|| _ = tell.send(Tree::new(client.clone()).look(&path)));
         loop {
             if let Ok(found) = found.recv_timeout(LOOK_EVERY) {
-                return Ok(Root(found?.ino));
+                return Ok(Root(found.map_err(cannot("mount", &path))?.ino));
             }
             start.go_on(client.is_cluster_silent()).inspect_err(|_| client.give_up())?;
         }
