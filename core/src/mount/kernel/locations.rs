@@ -42,13 +42,14 @@ use crate::mount::io::Output;
 use crate::mount::told::Forget;
 use crate::mount::under_way::Calls;
 use crate::types::{Attr, Errno, Ino, Kind, Name};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An answer is held back for this long if its program may be the one that has the old parent locked.
 const MOVE_US: u64 = 200_000;
 /// An answer is held back for this long at most while other programs change the old parent.
 const BUSY_US: u64 = 2_000_000;
-/// The most directories whose places are known: 35 MB of memory.
+/// The most directories whose places are known: 35 MB of memory. Beyond these, the half that was used last stays.
 const LOCATIONS_MAX: usize = 100_000;
 /// The most places of one directory. There is more than one only if listings showed the directory to the kernel, which
 /// may not have taken it.
@@ -58,15 +59,26 @@ type Location = (Ino, Name);
 
 #[derive(Default)]
 pub(super) struct Locations {
-    /// The locations where the kernel may have a directory, and the directory in each location.
-    of: BTreeMap<Ino, Vec<Location>>,
+    directories: BTreeMap<Ino, Directory>,
+    /// The directory in each of their locations.
     at: BTreeMap<Location, Ino>,
-    /// The attributes of these directories that the kernel was told last.
-    shown: BTreeMap<Ino, Attr>,
-    /// The directories whose names stand for something else now, each with the parent that it had.
-    displaced: BTreeMap<Ino, Ino>,
+    /// Counts the times that the kernel was shown a directory.
+    clock: u64,
     /// Locations that the kernel is to forget.
     leaving: BTreeMap<Location, Leaving>,
+}
+
+/// A directory that the kernel was shown.
+#[derive(Default)]
+struct Directory {
+    /// The locations where the kernel may have it.
+    locations: Vec<Location>,
+    /// The parent that it had when its name came to stand for something else.
+    displaced_from: Option<Ino>,
+    /// The attributes that the kernel was told last.
+    shown: Option<Attr>,
+    /// The clock when it was last placed or shown.
+    used: u64,
 }
 
 /// A location that the kernel is to forget.
@@ -93,72 +105,72 @@ impl Locations {
             return;
         }
         self.displace(&location);
-        if self.of.len() >= LOCATIONS_MAX {
-            // Everything is dropped, because new directories matter more. Old places are learned again with the next
-            // look.
-            self.of.clear();
-            self.at.clear();
-            self.shown.clear();
+        if self.directories.len() >= LOCATIONS_MAX {
+            self.drop_older_half();
         }
-        let locations = self.of.entry(ino).or_default();
-        if locations.len() >= LOCATIONS_OF_ONE_MAX {
-            self.at.remove(&locations.remove(0));
+        self.clock += 1;
+        let directory = self.directories.entry(ino).or_default();
+        directory.used = self.clock;
+        if directory.locations.len() >= LOCATIONS_OF_ONE_MAX {
+            self.at.remove(&directory.locations.remove(0));
         }
-        locations.push(location.clone());
+        directory.locations.reserve_exact(1);
+        directory.locations.push(location.clone());
         self.at.insert(location, ino);
+    }
+
+    /// Makes room for new directories. A dropped place is learned again with the next look.
+    fn drop_older_half(&mut self) {
+        let mut used: Vec<u64> = self.directories.values().map(|directory| directory.used).collect();
+        let median = *used.select_nth_unstable(self.directories.len() / 2).1;
+        for (_, dropped) in self.directories.extract_if(.., |_, directory| directory.used < median) {
+            dropped.locations.iter().for_each(|location| _ = self.at.remove(location));
+        }
     }
 
     /// Notes that the kernel has the directory here and nowhere else.
     fn put(&mut self, ino: Ino, location: Location) {
-        self.displaced.remove(&ino);
-        if self.of.get(&ino).is_some_and(|locations| locations[..] == [location.clone()]) {
-            return;
-        }
-        for old in self.of.remove(&ino).unwrap_or_default() {
-            self.at.remove(&old);
+        if let Some(directory) = self.directories.get_mut(&ino) {
+            directory.displaced_from = None;
+            directory.locations.extract_if(.., |old| *old != location).for_each(|old| _ = self.at.remove(&old));
         }
         self.add(ino, location);
     }
 
     /// Notes that a name stands for something else now. Its directory may turn up elsewhere.
     fn displace(&mut self, location: &Location) {
-        let Some(ino) = self.at.get(location) else { return };
-        if self.displaced.len() >= LOCATIONS_MAX {
-            self.displaced.clear();
-        }
-        self.displaced.entry(*ino).or_insert(location.0);
-        self.remove(location);
+        let Some(directory) = self.at.remove(location).and_then(|ino| self.directories.get_mut(&ino)) else { return };
+        directory.locations.retain(|other| other != location);
+        directory.displaced_from.get_or_insert(location.0);
     }
 
+    /// Notes that this mount has removed the directory in a location.
     fn remove(&mut self, location: &Location) {
-        let Some(ino) = self.at.remove(location) else { return };
-        if let Some(locations) = self.of.get_mut(&ino) {
-            locations.retain(|other| other != location);
-            if locations.is_empty() {
-                self.of.remove(&ino);
-                self.shown.remove(&ino);
+        if let Some(Entry::Occupied(mut entry)) = self.at.remove(location).map(|ino| self.directories.entry(ino)) {
+            let directory = entry.get_mut();
+            directory.locations.retain(|other| other != location);
+            if directory.locations.is_empty() && directory.displaced_from.is_none() {
+                entry.remove();
             }
         }
     }
 
     fn show(&mut self, attr: &Attr) {
-        if self.of.contains_key(&attr.ino) {
-            self.shown.insert(attr.ino, attr.clone());
+        if let Some(directory) = self.directories.get_mut(&attr.ino) {
+            self.clock += 1;
+            (directory.shown, directory.used) = (Some(attr.clone()), self.clock);
         }
     }
 
     fn rename(&mut self, from: Location, to: Location, how: RenameHow) {
         let (moved, there) = (self.at.get(&from).copied(), self.at.get(&to).copied());
-        let shown = [moved, there].map(|ino| self.shown.get(&ino?).cloned());
-        self.remove(&from);
-        self.displace(&to);
-        if let Some(ino) = moved {
-            self.put(ino, to);
+        match moved {
+            Some(ino) => self.put(ino, to),
+            None => self.displace(&to),
         }
         if let (Some(ino), RenameHow::Exchange) = (there, how) {
             self.put(ino, from);
         }
-        shown.iter().flatten().for_each(|attr| self.show(attr));
     }
 
     /// Whether the kernel may have a directory under this name.
@@ -169,7 +181,11 @@ impl Locations {
     /// Returns the directory of a lookup, if the kernel had the lookup's result under another parent.
     pub(super) fn new_parent(&self, running: &Running, done: &Done) -> Option<Ino> {
         let Call::Ask(Query::Lookup(Lookup { dir, name: LookupName::Name(_) })) = running.call else { return None };
-        let was_displaced = self.displaced.get(&done.attr()?.ino).is_some_and(|parent| *parent != dir);
+        let was_displaced = self
+            .directories
+            .get(&done.attr()?.ino)
+            .and_then(|found| found.displaced_from)
+            .is_some_and(|parent| parent != dir);
         (running.placed || was_displaced).then_some(dir)
     }
 
@@ -230,7 +246,7 @@ impl Locations {
     pub(super) fn known(&self, call: &Call, why: Errno) -> Option<Attr> {
         let Call::Ask(Query::Lookup(Lookup { dir, name: LookupName::Name(name) })) = call else { return None };
         let ino = self.at.get(&(*dir, name.clone())).filter(|_| matches!(why, Errno::ETIMEDOUT | Errno::EIO))?;
-        self.shown.get(ino).cloned()
+        self.directories.get(ino)?.shown.clone()
     }
 }
 
@@ -244,7 +260,7 @@ impl Locations {
         if running.placed || attr.kind != Kind::Directory {
             return false;
         }
-        let known = self.of.get(&attr.ino).into_iter().flatten();
+        let known = self.directories.get(&attr.ino).into_iter().flat_map(|found| &found.locations);
         let leaving = self.leaving.iter().filter(|(_, leaving)| leaving.directory == attr.ino);
         // Within one directory the kernel needs no lock, and to forget the old name it would need the lock that is held
         // now.
@@ -301,5 +317,29 @@ impl Locations {
     /// Whether answers wait for the kernel.
     pub(super) fn is_waiting(&self) -> bool {
         self.leaving.values().any(|leaving| !leaving.waiting.is_empty())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meta::testing::World;
+
+    /// The kernel looks a mount point up whenever a program uses it.
+    #[test]
+    fn a_directory_in_use_keeps_its_place_during_a_walk_through_very_many_others() {
+        let (mut locations, root) = (Locations::default(), World::new().inode(Ino::ROOT));
+        let look = |dir| Call::Ask(Lookup { dir: Ino(dir), name: LookupName::Name(Name::first()) }.into());
+        let mut finds = |dir| locations.learn(&look(dir), &Done::Answer(Answer::Attr(root.attr(Ino(dir + 1)))));
+        let (in_use, walked) = (1, 2..LOCATIONS_MAX as u64 + 10);
+        for dir in walked.clone() {
+            if dir % 30_000 == 2 {
+                finds(in_use);
+            }
+            finds(dir);
+        }
+        let is_known = |dir| locations.known(&look(dir), Errno::ETIMEDOUT).is_some();
+        assert_eq!([in_use, walked.start, walked.end - 1].map(is_known), [true, false, true]);
+        assert!(locations.at.len() == locations.directories.len() && locations.at.len() <= LOCATIONS_MAX);
     }
 }
