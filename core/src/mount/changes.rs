@@ -27,7 +27,7 @@ impl MountMachine {
         let (now, Some(running)) = (self.now, self.calls.get(id)) else { return };
         let (cred, has_command) = (running.cred.clone(), running.command().is_some());
         let Some(op) = running.change() else { return self.put(id) };
-        if self.delegations.reports_loss(&op, &self.copies, now) {
+        if self.delegations.reports_loss(&op, running.moved(), &self.copies, now) {
             return self.finish(id, Err(Errno::EIO));
         }
         if self.delegations.are_off() {

@@ -134,6 +134,17 @@ impl Running {
         }
     }
 
+    /// Returns the objects that a rename has looked up because it follows a loss.
+    pub(crate) fn moved(&self) -> Vec<Ino> {
+        let lookups = match &self.call {
+            Call::Do(Op::Rename(rename)) if self.follows_loss => rename.sources().count(),
+            _ => 0,
+        };
+        let found =
+            |got: &Got| if let Got::Reply(Reply::Done(Answer::Attr(attr))) = got { Some(attr.ino) } else { None };
+        self.known.iter().take(lookups).filter_map(found).collect()
+    }
+
     /// Begins the call anew, however often.
     pub(crate) fn begin_again(&mut self, now: u64) -> Next {
         self.known_since = now;

@@ -78,7 +78,7 @@ pub(super) struct Delegations {
     /// The reserved inode numbers that were not used yet, and the time from which more may be asked for.
     numbers: VecDeque<Range<u64>>,
     reserves_from: u64,
-    /// The latest names of lost objects, and those of delegated objects in shared directories.
+    /// The latest names of delegated objects in shared directories.
     hints: VecDeque<(Ino, Name, Ino)>,
     leaving: BTreeSet<Ino>,
     /// The parent of each object whose return is not applied yet. The changes before a return can still be lost.
@@ -138,21 +138,22 @@ impl Delegations {
 
     /// Notes that a name may refer to this object. Without the hint, a change of the name is refused at first.
     pub(super) fn hint(&mut self, dir: Ino, name: &Name, ino: Ino) {
-        if (!self.records.holds(dir) && self.records.holds(ino)) || self.losses.has(ino, Report::Rename) {
+        if !self.records.holds(dir) && self.records.holds(ino) {
             self.hints.retain(|hint| (hint.0, &hint.1, hint.2) != (dir, name, ino));
             self.hints.truncate(HINTS_MAX - 1);
             self.hints.push_front((dir, name.clone(), ino));
         }
     }
 
-    /// Whether an operation fails, because it builds on changes that were lost.
-    pub(super) fn reports_loss(&mut self, op: &Op, copies: &Copies, now: u64) -> bool {
+    /// Whether an operation fails, because it builds on changes that were lost. A rename has found the objects in `moved`.
+    pub(super) fn reports_loss(&mut self, op: &Op, mut moved: Vec<Ino>, copies: &Copies, now: u64) -> bool {
         if self.losses.report_name(op) {
             return true;
         }
         let (inos, report) = match op {
             Op::Rename(rename) => {
-                (rename.sources().flat_map(|(dir, name)| self.found_by(dir, name, copies)).collect(), Report::Rename)
+                moved.extend(rename.sources().flat_map(|(dir, name)| self.found_by(dir, name, copies)));
+                (moved, Report::Rename)
             }
             Op::Link(link) => (vec![link.ino], Report::Link),
             Op::Write(write) => (vec![write.ino], Report::Write),

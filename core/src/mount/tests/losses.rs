@@ -3,7 +3,7 @@
 use super::copies::name;
 use super::delegations::{DIR, FILE};
 use super::*;
-use crate::meta::ops::{Create, LookupName, Mkdir, Rename, RenameHow};
+use crate::meta::ops::{Create, Lookup, LookupName, Mkdir, Rename, RenameHow};
 
 /// The kernel may have looked the names up before the loss.
 #[test]
@@ -31,6 +31,34 @@ fn the_first_rename_of_a_file_with_lost_writes_fails_without_a_new_lookup_by_the
         };
         assert_eq!([outcome(), outcome()], [(true, false), (false, true)], "{how:?}");
     }
+}
+
+#[test]
+fn an_exchange_reports_a_loss_although_many_other_lost_names_were_looked_up_meanwhile() {
+    let mut s = Script::with_a_new_file();
+    assert!(s.writes_ahead());
+    s.gone(1);
+    s.welcome(2);
+    let asks = |s: &mut Script, call| {
+        s.out.clear();
+        (s.call(call), s.asked()[0])
+    };
+    let finds = |s: &mut Script, id, ino| {
+        s.out.clear();
+        s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(ino))), facts: Vec::new() });
+    };
+    let exchange =
+        Rename { dir: DIR, name: Name::first(), new_dir: DIR, new_name: name("good"), how: RenameHow::Exchange };
+    let (call, first) = asks(&mut s, Call::Do(exchange.into()));
+    finds(&mut s, first, FILE.0);
+    let second = s.asked()[0];
+    for other in 0..100 {
+        let (_, id) =
+            asks(&mut s, Call::Ask(Lookup { dir: DIR, name: LookupName::Name(name(&other.to_string())) }.into()));
+        finds(&mut s, id, FILE.0);
+    }
+    finds(&mut s, second, 7);
+    assert_eq!(s.outcomes(), [(call, Err(Errno::EIO))]);
 }
 
 /// `echo more >> file` would begin the file again, and the program would publish it without its first part.
