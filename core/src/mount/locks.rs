@@ -147,9 +147,10 @@ impl Locks {
 /// Lost and broken locks.
 impl Locks {
     /// Gives up all locks, because the session is over. Returns the open objects on which some may have been held.
+    /// An owner that has only asked for a lock loses nothing, and may go on waiting in the next session.
     pub(super) fn lose_all(&mut self, open: &BTreeSet<Ino>) -> Vec<Ino> {
-        let holders = std::mem::take(&mut self.holders);
-        let lost: BTreeSet<Ino> = holders.into_keys().map(|(ino, ..)| ino).filter(|ino| open.contains(ino)).collect();
+        let granted = std::mem::take(&mut self.holders).into_iter().filter(|(_, held)| held.is_granted);
+        let lost: BTreeSet<Ino> = granted.map(|((ino, ..), _)| ino).filter(|ino| open.contains(ino)).collect();
         self.lost.extend(&lost);
         self.broken.clear();
         self.to_forget.clear();

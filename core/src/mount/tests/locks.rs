@@ -36,6 +36,31 @@ impl Script {
     }
 }
 
+/// A standby waits for the lock of the active program, perhaps with a timeout.
+#[test]
+fn a_program_that_has_only_waited_for_a_lock_loses_nothing_with_the_session() {
+    for is_interrupted in [false, true] {
+        let mut s = Script::connected();
+        s.open();
+        let call = s.call(lock(1, true));
+        let queued = |number| ToMount::Replies(vec![(number, Reply::Done(Answer::Queued))]);
+        s.says(queued(1));
+        if is_interrupted {
+            s.give(Input::Interrupt { call });
+            s.says(queued(2));
+            assert_eq!(s.outcomes(), [(call, Err(Errno::EINTR))]);
+        }
+        s.out.clear();
+        s.gone(1);
+        s.welcome(2);
+        if is_interrupted {
+            s.call(lock(1, true));
+        }
+        assert!(!s.out.iter().any(|output| matches!(output, Output::Respond { .. })), "{:?}", s.out);
+        assert_matches!(s.commands()[..], [Op::Lock(_)]);
+    }
+}
+
 #[test]
 fn bytes_on_their_way_to_a_slice_are_not_written_under_a_lost_lock() {
     let mut s = Script::connected();
