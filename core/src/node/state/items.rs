@@ -185,10 +185,8 @@ impl State {
             self.end_session(id);
             return Outcome::Gone;
         }
-        for part in op.parts() {
-            if let (Op::Write(write), Reply::Done(_)) = (part, &reply) {
-                self.written += write.data.size();
-            }
+        if let Reply::Done(_) = reply {
+            self.written += op.parts().map(bytes_written_by).sum::<u64>();
         }
         let acked = self.taken_for_acked(id, number, acked);
         if let Some(session) = self.sessions.get_mut(&id) {
@@ -260,5 +258,13 @@ impl State {
         let rule = placement.of_slice(&*state, &info)?.cloned();
         load.keys += placement.keys;
         Ok(Some((members, info, rule)))
+    }
+}
+
+fn bytes_written_by(op: &Op) -> u64 {
+    match op {
+        Op::Write(write) => write.data.size(),
+        Op::CreateWhole(create) => create.data.len() as u64,
+        _ => 0,
     }
 }

@@ -201,13 +201,13 @@ fn growth_is_refused_when_no_majority_has_room() {
 
 #[test]
 fn no_mount_works_ahead_while_the_latest_writes_may_have_taken_the_room() {
-    use crate::limits::{ROOM_TO_WORK_AHEAD, SLICE_MAX};
-    use crate::meta::ops::{GetTerms, Mknod, SliceRef, Write, WriteAt, WriteData};
+    use crate::limits::{INLINE_WRITE_MAX, ROOM_TO_WORK_AHEAD, SLICE_MAX};
+    use crate::meta::ops::{CreateWhole, GetTerms, Mknod, SliceRef, Write, WriteAt, WriteData};
     let mut cluster = Cluster::delegating();
     let (leader, nodes) = (cluster.leader(), Vec::from_iter(cluster.peers.keys().copied()));
     let session = cluster.greet(leader);
     let gives_lease = |cluster: &mut Cluster| {
-        let space = Space { total: 1 << 40, free: ROOM_TO_WORK_AHEAD + SLICE_MAX as u64 };
+        let space = Space { total: 1 << 40, free: ROOM_TO_WORK_AHEAD + INLINE_WRITE_MAX as u64 };
         cluster.peers.values_mut().for_each(|peer| peer.inbox.push(Input::Space(space)));
         cluster.pass(2_500_000);
         cluster.mounts.clear();
@@ -222,10 +222,12 @@ fn no_mount_works_ahead_while_the_latest_writes_may_have_taken_the_room() {
     let file = Mknod { dir: Ino::ROOT, name: Name::first(), kind: crate::types::Kind::File, mode: 0o666, rdev: 0 };
     let data = WriteData::Slice(SliceRef { id: SliceId { session, number: 1 }, len: SLICE_MAX as u32, nodes });
     let write = Write { ino: Ino(2), at: WriteAt::End, data, kill_suid: false };
-    let commands =
-        [(1, file.into()), (2, write.into())].map(|(number, op)| Command { op, ..Cluster::mkdir(session, number) });
-    cluster.mount_says(leader, ToNode::Commands(commands.into()));
-    assert_eq!([gives_lease(&mut cluster), gives_lease(&mut cluster)], [false, true]);
+    let (name, data) = (crate::meta::testing::name("whole"), vec![0; INLINE_WRITE_MAX].into());
+    let whole = CreateWhole { dir: Ino::ROOT, name, mode: 0o666, mtime: Stamp::default(), data };
+    for (number, op, takes_room) in [(1, file.into(), false), (2, write.into(), true), (3, whole.into(), true)] {
+        cluster.mount_says(leader, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(session, number) }]));
+        assert_eq!([gives_lease(&mut cluster), gives_lease(&mut cluster)], [!takes_room, true], "command {number}");
+    }
 }
 
 #[test]
