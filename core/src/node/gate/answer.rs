@@ -299,8 +299,8 @@ impl Gate {
 
     /// Goes on with the lookups of reserved numbers whose wait is over.
     pub(super) fn tick_reserved(&mut self, here: &Here, out: &mut Outbox) {
-        let (found, missing) = self.reserved.tick(here);
-        found.into_iter().for_each(|question| self.questions.wait(question));
+        let (again, missing) = self.reserved.tick(here);
+        again.into_iter().for_each(|question| self.questions.wait(question));
         missing.iter().for_each(|question| send_answer(question.asker, Reply::Failed(Errno::ESTALE), Vec::new(), out));
     }
 

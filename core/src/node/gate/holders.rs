@@ -155,7 +155,10 @@ impl Holders {
         let Some(who) = guest.filter(|_| !rights.may_work_ahead()).map(|(id, _)| Principal::Guest(id)) else {
             return true;
         };
-        !list.sessions_of(who).any(|session| self.holders.contains_key(&session))
+        // A new leader knows the holders only from the state, and that may still lack entries of the last term.
+        let holds =
+            |session| self.holders.contains_key(&session) || here.state.read().delegations.0.contains_key(&session);
+        here.is_settled() && !list.sessions_of(who).any(holds)
             || here.mono() >= *self.winding_down.entry(who).or_insert(here.mono() + WIND_DOWN_US)
     }
 

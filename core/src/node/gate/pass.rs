@@ -6,6 +6,7 @@
 //! before the new one begins.
 
 use super::admission::Admission;
+use super::claims::Claims;
 use super::copies::Copies;
 use super::holders::Holders;
 use super::tokens::Tokens;
@@ -135,7 +136,11 @@ impl Gate {
 
     /// Leaves the tree when this node stops leading. Other nodes stay in their tree until they hear of the next one:
     /// they may be cut off from their leader for a moment only.
+    ///
+    /// Only a leader deals with holders. The questions that wait for them are asked again, and give their quota back.
     pub(in crate::node) fn leave_tree(&mut self, out: &mut Outbox) {
+        self.holders = Holders::default();
+        self.claims = Claims::default();
         if self.tokens.is_in_tree() {
             self.sits_in(Tokens::default(), out);
             self.begins_in_tree(out);

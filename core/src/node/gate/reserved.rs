@@ -4,7 +4,9 @@
 //! and the state has no such object, the lookup waits for one. The leader recalls nothing: the maker sends its journal
 //! anyway, and may never have used the number.
 //!
-//! Invariant: a lookup waits here for [`PATIENCE_US`] at most.
+//! Invariants:
+//! * a lookup waits here for [`PATIENCE_US`] at most;
+//! * it fails only by the latest state. If the node loses its lease, the lookup begins anew.
 
 use super::Here;
 use super::questions::{Question, WAITING_MAX};
@@ -24,12 +26,12 @@ impl Reserved {
         }
     }
 
-    /// Returns the lookups whose objects have come, and those that have waited in vain.
+    /// Returns the lookups that are to be tried again, and those that have waited in vain.
     pub(super) fn tick(&mut self, here: &Here) -> (Vec<Question>, Vec<Question>) {
-        let found = self.0.extract_if(.., |(question, _)| !lacks_subject(question, here));
-        let found = found.map(|(question, _)| question).collect();
+        let again = self.0.extract_if(.., |(question, _)| !here.may_read() || !lacks_subject(question, here));
+        let again = again.map(|(question, _)| question).collect();
         let missing = self.0.extract_if(.., |(_, until)| here.mono() >= *until);
-        (found, missing.map(|(question, _)| question).collect())
+        (again, missing.map(|(question, _)| question).collect())
     }
 }
 

@@ -1,5 +1,7 @@
 //! Conversations about delegations in which a follower has tokens.
 
+mod new_leader;
+
 use super::*;
 use crate::meta::ops::{
     BreakLocks, Delegate, GetTerms, GiveWay, Lookup, LookupName, Mknod, ReadDir, Rename, RenameHow, Reserve, Return,

@@ -39,6 +39,11 @@ impl Cluster {
         self.pass(500_000);
     }
 
+    fn acts(&mut self, node: NodeId, holder: SessionId, number: u64, op: Op) {
+        self.says_at(node, HOLDER, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(holder, number) }]));
+        self.pass(200_000);
+    }
+
     fn asks_for_dir(&mut self, node: NodeId, conn: Conn, id: u64) {
         let query = GetAttr { ino: DIR }.into();
         self.says_at(node, conn, ToNode::Ask { id, cred: in_all_groups(), query, keep: false });
@@ -96,22 +101,37 @@ fn a_users_waiting_questions_are_bounded_in_bytes_and_leave_room_for_others() {
         cluster.attach_user(node, HOSTILE);
         cluster.attach_user(node, HONEST);
         let holder = cluster.attach_at(leader, HOLDER);
-        let acts = |cluster: &mut Cluster, number, op: Op| {
-            cluster.says_at(leader, HOLDER, ToNode::Commands(vec![Command { op, ..Cluster::mkdir(holder, number) }]));
-            cluster.pass(200_000);
-        };
-        acts(&mut cluster, 1, Cluster::mkdir(holder, 1).op);
-        acts(&mut cluster, 2, Delegate { inos: vec![DIR] }.into());
+        cluster.acts(leader, holder, 1, Cluster::mkdir(holder, 1).op);
+        cluster.acts(leader, holder, 2, Delegate { inos: vec![DIR] }.into());
         (0..FLOOD).for_each(|id| cluster.asks_for_dir(node, HOSTILE, id));
         cluster.asks_for_dir(node, HONEST, 0);
         assert_eq!(cluster.answers_to(HOSTILE), 0, "the questions wait for the holder");
 
-        acts(&mut cluster, 3, Return { dirs: vec![DIR], others: Vec::new() }.into());
+        cluster.acts(leader, holder, 3, Return { dirs: vec![DIR], others: Vec::new() }.into());
         let kept = QUESTIONS_BYTES_MAX / in_all_groups().weight();
         assert_eq!((cluster.answers_to(HOSTILE), cluster.answers_to(HONEST)), (kept, 1));
         (0..FLOOD).for_each(|id| cluster.asks_for_dir(node, HOSTILE, id));
         assert_eq!(cluster.answers_to(HOSTILE), FLOOD as usize, "answered questions make room");
     }
+}
+
+#[test]
+fn a_former_leader_returns_the_quota_of_the_questions_that_waited_for_a_holder() {
+    let (mut cluster, old) = cluster_and_node(true);
+    cluster.attach_user(old, HOSTILE);
+    let holder = cluster.attach_at(old, HOLDER);
+    cluster.acts(old, holder, 1, Cluster::mkdir(holder, 1).op);
+    cluster.acts(old, holder, 2, Delegate { inos: vec![DIR] }.into());
+    (0..FLOOD).for_each(|id| cluster.asks_for_dir(old, HOSTILE, id));
+    cluster.cut.insert(old);
+    cluster.pass(3_000_000);
+    cluster.cut.clear();
+    cluster.pass(1_500_000);
+    assert_ne!(cluster.leader(), old);
+    let query = GetAttr { ino: Ino::ROOT }.into();
+    cluster.says_at(old, HOSTILE, ToNode::Ask { id: FLOOD, cred: in_all_groups(), query, keep: false });
+    cluster.pass(500_000);
+    assert_eq!(cluster.answers_to(HOSTILE), 1);
 }
 
 #[test]

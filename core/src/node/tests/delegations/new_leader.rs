@@ -1,0 +1,84 @@
+//! Delegations while the leader changes.
+
+use super::*;
+use crate::types::{AccessChange, AccessOrder, Invite, Principal, Rights};
+
+impl Cluster {
+    /// Has the leader step down. Returns as soon as a node leads, which is before its first tick.
+    fn elect(&mut self) -> NodeId {
+        let old = self.leader();
+        let term = self.machine(old).status().term;
+        self.peers.get_mut(&old).unwrap().inbox.push(Input::StepDown);
+        while !self.peers.values().any(|peer| peer.machine.leads() && peer.machine.status().term > term) {
+            self.pass(TICK_US);
+        }
+        self.leader()
+    }
+
+    /// Returns whether the leader carries this order out at once.
+    fn changes_access(&mut self, change: AccessChange) -> bool {
+        let leader = self.leader();
+        let revision = self.machine(leader).here.state.access().revision;
+        self.peers.get_mut(&leader).unwrap().inbox.push(Input::Access(AccessOrder { request: 0, revision, change }));
+        self.settle();
+        self.pass(200_000);
+        self.machine(leader).here.state.access().revision > revision
+    }
+}
+
+#[test]
+fn a_new_leader_gives_a_guest_time_to_send_its_changes_before_it_is_restricted() {
+    let (mut cluster, node, _) = with_files();
+    let (name, ticket) = (String::from("laptop"), [1; 32]);
+    let invite = Invite { name: name.clone(), rights: Rights::USUAL, by: String::new(), ticket, within: 60 };
+    assert!(cluster.changes_access(AccessChange::Invite(invite)));
+    assert!(cluster.changes_access(AccessChange::Admit { ticket, key: [2; 32] }));
+    let (guest, _) = cluster.machine(node).here.state.access().find(|_| true).unwrap();
+    cluster.peers.get_mut(&node).unwrap().inbox.push(Input::MountIs(B, Principal::Guest(guest)));
+    let holder = cluster.attach_at(node, B);
+    cluster.says_at(node, B, delegate(&FILES, holder, 1));
+    cluster.pass_with(node, A, 200_000);
+    assert_eq!(cluster.machine(node).here.state.holder(FILES[0]), Some(holder));
+
+    cluster.elect();
+    let restriction = AccessChange::Set { name, rights: Rights { read_only: true, ..Rights::USUAL } };
+    assert!(!cluster.changes_access(restriction.clone()));
+    assert!((0..20).any(|_| cluster.changes_access(restriction.clone())));
+}
+
+/// The next leader may have got the object from its maker's journal.
+#[test]
+fn a_leader_that_is_cut_off_does_not_say_that_a_reserved_number_is_unused() {
+    let (mut cluster, node, session) = with_files();
+    let old = cluster.leader();
+    cluster.attach_at(old, B);
+    cluster.says_at(node, A, ToNode::Commands(vec![Command { op: Reserve {}.into(), ..Cluster::mkdir(session, 5) }]));
+    cluster.pass(200_000);
+    let query = Lookup { dir: Ino(100), name: LookupName::Dot }.into();
+    cluster.says_at(old, B, ToNode::Ask { id: 1, cred: Cred::ROOT, query, keep: false });
+    cluster.cut.insert(old);
+    cluster.pass(4_000_000);
+    let told = cluster.told(B);
+    assert!(!told.iter().any(|message| matches!(message, ToMount::Answer { .. })), "{told:?}");
+}
+
+#[test]
+fn a_node_that_leads_again_has_no_claims_of_its_last_term() {
+    let (mut cluster, node, far) = with_files();
+    let leader = cluster.leader();
+    let holder = cluster.attach_at(leader, B);
+    let command = |op: Op, session, number| ToNode::Commands(vec![Command { op, ..Cluster::mkdir(session, number) }]);
+    cluster.says_at(node, A, ToNode::Empty);
+    cluster.says_at(leader, B, delegate(&[DIR, FILES[0]], holder, 1));
+    cluster.pass_with(node, A, 200_000);
+    cluster.says_at(node, A, command(Unlink { dir: DIR, name: name("a") }.into(), far, 5));
+    cluster.pass_with(node, A, 200_000);
+    cluster.says_at(leader, B, command(Return { dirs: Vec::new(), others: vec![FILES[0]] }.into(), holder, 2));
+    cluster.pass_with(node, A, 200_000);
+
+    assert!((0..30).any(|_| cluster.elect() == leader));
+    cluster.pass_with(leader, B, 4_000_000);
+    cluster.says_at(leader, B, delegate(&FILES[..1], holder, 3));
+    cluster.pass(200_000);
+    assert_eq!(cluster.machine(leader).here.state.holder(FILES[0]), Some(holder));
+}
