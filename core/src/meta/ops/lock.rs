@@ -146,6 +146,9 @@ impl Step for GetLock {
 /// Returns whether a lock request still waits. The answer is `WaitsFor` with the lock in its way, `Done` if the request
 /// no longer waits, and EIO if the session's locks on the object were broken. The answer is `Queued` if no lock is in
 /// the way, but the request has not been granted yet. The mount then requests the lock again.
+///
+/// The requests of an ended session have left the queue without their locks. Its mount may not know of the end yet, so
+/// it gets `Queued` too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AwaitsLock {
     pub ino: Ino,
@@ -159,7 +162,10 @@ impl Step for AwaitsLock {
             return Err(Errno::EIO.into());
         }
         let locks = locks::load(txn, self.ino)?;
-        let Some(awaited) = locks.awaited(self.by, self.ticket) else { return Ok(Answer::Done) };
+        let Some(awaited) = locks.awaited(self.by, self.ticket) else {
+            let is_alive = txn.get(&Key::Session(self.by.session))?.is_some();
+            return Ok(if is_alive { Answer::Done } else { Answer::Queued });
+        };
         let Some(lock) = locks.held_against(awaited).copied() else { return Ok(Answer::Queued) };
         let client = match txn.get(&Key::Session(lock.by.session))? {
             Some(Value::Session(session)) => session.client,

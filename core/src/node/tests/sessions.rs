@@ -1,6 +1,8 @@
 //! The beginning and the end of sessions.
 
 use super::*;
+use crate::meta::locks::{LockKind, LockOwner};
+use crate::meta::ops::{AwaitsLock, Lock};
 
 #[test]
 fn a_silent_session_ends() {
@@ -19,6 +21,37 @@ fn a_silent_session_ends() {
     cluster.mount_says(follower, ToNode::Hello { session: Some(session), client: String::new(), nonce: 4, link: 1 });
     cluster.pass(1_000_000);
     assert!(cluster.mounts.iter().any(|(_, _, m)| *m == ToMount::Gone { session }), "{:?}", cluster.mounts);
+}
+
+#[test]
+fn a_waiter_whose_session_has_ended_is_not_told_that_it_has_the_lock() {
+    let (mut cluster, [active, standby]) = (Cluster::formed(), [Conn(1), Conn(2)]);
+    cluster.pass(1_000_000);
+    let (leader, follower, ino) = (cluster.leader(), cluster.follower(), Ino::ROOT);
+    let lock =
+        Lock { ino, owner: 1, kind: LockKind::Flock, pid: 1, start: 0, end: 9, exclusive: true, ticket: Some(5) };
+    let [_, session] = [(leader, active), (follower, standby)].map(|(node, conn)| {
+        let session = cluster.attach_at(node, conn);
+        let command = Command { op: lock.clone().into(), ..Cluster::mkdir(session, 1) };
+        cluster.says_at(node, conn, ToNode::Commands(vec![command]));
+        cluster.pass(200_000);
+        session
+    });
+    cluster.cut.insert(follower);
+    cluster.pass_with(leader, active, 15_000_000);
+    assert_eq!(cluster.machine(leader).status().sessions.len(), 1);
+
+    // The follower hears of the leader again before it has the end of the session.
+    cluster.no_appends.insert(follower);
+    cluster.cut.clear();
+    cluster.pass(1_000_000);
+    cluster.told(standby);
+    let query = AwaitsLock { ino, by: LockOwner { session, owner: 1 }, ticket: 5 }.into();
+    cluster.says_at(follower, standby, ToNode::Ask { id: 1, cred: Cred::ROOT, query, keep: false });
+    assert_eq!(
+        cluster.told(standby),
+        [ToMount::Answer { id: 1, reply: Reply::Done(Answer::Queued), facts: Vec::new() }]
+    );
 }
 
 impl Cluster {
