@@ -33,8 +33,16 @@ type Holder = (Ino, u64, LockKind);
 struct Held {
     /// The open file through which the owner locked last.
     through: Handle,
-    /// Whether the owner was given a lock, or may still get one after a timeout. Otherwise it has only asked for one.
-    is_granted: bool,
+    got: Got,
+}
+
+/// The most that an owner's calls have brought.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Got {
+    Nothing,
+    /// A call has timed out. The nodes may still grant its lock, but no program relies on that.
+    Timeout,
+    Lock,
 }
 
 #[derive(Default)]
@@ -76,7 +84,7 @@ impl Locks {
         match *call {
             Call::Lock { ino, owner, kind, handle, .. } => {
                 let held = self.holders.entry((ino, owner, kind));
-                held.or_insert(Held { through: handle, is_granted: false }).through = handle;
+                held.or_insert(Held { through: handle, got: Got::Nothing }).through = handle;
                 None
             }
             Call::Unlock { ino, owner, kind, start, end } => {
@@ -101,9 +109,11 @@ impl Locks {
             let holder = (ino, owner, kind);
             match failed {
                 None | Some(Errno::ETIMEDOUT) => {
-                    _ = self.holders.insert(holder, Held { through: handle, is_granted: true })
+                    let got = if failed.is_none() { Got::Lock } else { Got::Timeout };
+                    let got = self.holders.get(&holder).map_or(got, |held| held.got.max(got));
+                    self.holders.insert(holder, Held { through: handle, got });
                 }
-                Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| !held.is_granted) => {
+                Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| held.got == Got::Nothing) => {
                     self.holders.remove(&holder);
                 }
                 Some(_) => {}
@@ -149,7 +159,7 @@ impl Locks {
     /// Gives up all locks, because the session is over. Returns the open objects on which some may have been held.
     /// An owner that has only asked for a lock loses nothing, and may go on waiting in the next session.
     pub(super) fn lose_all(&mut self, open: &BTreeSet<Ino>) -> Vec<Ino> {
-        let granted = std::mem::take(&mut self.holders).into_iter().filter(|(_, held)| held.is_granted);
+        let granted = std::mem::take(&mut self.holders).into_iter().filter(|(_, held)| held.got == Got::Lock);
         let lost: BTreeSet<Ino> = granted.map(|((ino, ..), _)| ino).filter(|ino| open.contains(ino)).collect();
         self.lost.extend(&lost);
         self.broken.clear();

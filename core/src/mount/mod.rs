@@ -522,6 +522,9 @@ impl MountMachine {
         self.out.push(Output::Fenced { lost: lost.len(), unlocked, unsaved });
         // Nothing may be written that relied on lost locks either: others may have them by now.
         lost.extend(self.locks.relying_on_lost(&self.calls));
+        // The locks of closed files are gone too. A late unlock could end the lock of their number's next owner.
+        let unlocks = self.calls.those(|running| matches!(running.call, Call::Unlock { .. }));
+        lost.extend(unlocks.into_iter().filter(|id| !is_a_programs(*id)));
         for call in lost {
             self.finish(call, Err(Errno::EIO));
         }

@@ -39,21 +39,26 @@ impl Script {
 /// A standby waits for the lock of the active program, perhaps with a timeout.
 #[test]
 fn a_program_that_has_only_waited_for_a_lock_loses_nothing_with_the_session() {
-    for is_interrupted in [false, true] {
+    for end in [None, Some(Errno::EINTR), Some(Errno::ETIMEDOUT)] {
         let mut s = Script::connected();
+        s.mount.hearing.patience = Patience::soft(3_000_000);
         s.open();
         let call = s.call(lock(1, true));
         let queued = |number| ToMount::Replies(vec![(number, Reply::Done(Answer::Queued))]);
         s.says(queued(1));
-        if is_interrupted {
-            s.give(Input::Interrupt { call });
+        if let Some(errno) = end {
+            if errno == Errno::EINTR {
+                s.give(Input::Interrupt { call })
+            } else {
+                s.wait(3_100_000)
+            }
             s.says(queued(2));
-            assert_eq!(s.outcomes(), [(call, Err(Errno::EINTR))]);
+            assert_eq!(s.outcomes(), [(call, Err(errno))]);
         }
         s.out.clear();
         s.gone(1);
         s.welcome(2);
-        if is_interrupted {
+        if end.is_some() {
             s.call(lock(1, true));
         }
         assert!(!s.out.iter().any(|output| matches!(output, Output::Respond { .. })), "{:?}", s.out);
@@ -483,6 +488,20 @@ fn an_unsent_release_stays_ahead_of_the_next_lock_in_a_new_session() {
     s.call(lock_of(LockKind::Process, 1, Handle(0)));
     s.welcome(2);
     assert_matches!(s.commands()[..], [Op::Unlock(_), Op::Lock(_)]);
+}
+
+#[test]
+fn the_unlock_of_a_closed_file_does_not_end_the_next_lock_in_a_new_session() {
+    let mut s = Script::connected();
+    let (old, new) = (s.open(), s.open());
+    s.lock(LockKind::Flock, 10, old);
+    (0..SESSION_WINDOW).for_each(|_| _ = s.unlink());
+    s.call(Call::Release(old));
+    s.call(lock_of(LockKind::Flock, 10, new));
+    s.gone(1);
+    s.out.clear();
+    s.welcome(2);
+    assert_matches!(s.commands()[..], [.., Op::Lock(_)]);
 }
 
 /// In a new session, the cancellation would find no request. That means "granted" in the session of the request.
