@@ -200,7 +200,9 @@ impl Merging {
     /// Returns the next order to the shell, if one is due. `is_busy`: much else waits for the log or the state store.
     pub(super) fn tick(&mut self, is_busy: bool, here: &Here) -> Option<MergeOrder> {
         let now = here.mono();
-        let _lost = self.order.take_if(|order| now >= order.since + ANSWERED_US);
+        if let Some(lost) = self.order.take_if(|order| now >= order.since + ANSWERED_US) {
+            self.goes_on(&lost, Some(lost.from), now);
+        }
         if self.order.is_some() || now < self.pause_until || !here.is_settled() {
             return None;
         }

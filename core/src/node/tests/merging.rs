@@ -200,6 +200,17 @@ fn a_slice_that_could_not_be_stored_is_tried_again_a_while_later() {
 }
 
 #[test]
+fn an_order_without_an_answer_is_given_again() {
+    let mut writer = Writer::new();
+    let (node, walk) = writer.next_order(7 * QUIET_US).expect("the search of all files");
+    writer.looked(node, walk.slice, Merged::Looked { merge: None, next: None });
+    writer.append(4);
+    let (_, lost) = writer.next_order(QUIET_US + 500_000).expect("an order");
+    let (_, again) = writer.next_order(121_000_000).expect("the same range again");
+    assert!(again.slice != lost.slice && again.from == lost.from, "{again:?}");
+}
+
+#[test]
 fn a_new_leader_searches_all_files_and_old_orders_have_no_effect() {
     let mut writer = Writer::new();
     writer.append(4);
