@@ -7,7 +7,7 @@
 //! ([`Summed`](crate::Summed)).
 
 use crate::checksum::crc32c;
-use crate::v1;
+use crate::{items, v1};
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use std::any::TypeId;
@@ -75,6 +75,9 @@ impl<U: Message + Default + 'static> Decoder for OneWay<U> {
         let bytes = from.copy_to_bytes(from.remaining());
         if !has_own_sums::<U>() && !is_whole(&bytes) {
             return Err(Status::data_loss("a message changed on its way: its checksum does not fit"));
+        }
+        if !items::are_few::<U>(&bytes) {
+            return Err(Status::invalid_argument("a message is malformed, or its lists are too long"));
         }
         U::decode(bytes).map(Some).map_err(|error| Status::internal(error.to_string()))
     }

@@ -35,6 +35,7 @@ pub mod connection;
 mod copies;
 mod delegations;
 mod field;
+mod items;
 pub mod keys;
 mod listed;
 mod ops;

@@ -154,3 +154,23 @@ fn questions_with_many_groups_do_not_fill_a_nodes_memory() {
     println!("the node has grown by {grown} MiB");
     assert!(grown < 70, "the node has grown by {grown} MiB");
 }
+
+#[test]
+fn millions_of_empty_commands_are_refused_before_they_are_decoded() {
+    let mut site = Site::start(1);
+    let (eve, node) = (site.guest("eve", ""), site.cluster.leader());
+    let before = site.cluster.process(node).resident_peak();
+    // The field `commands` with a length of 6 MiB, and its items.
+    let message = bytes::Bytes::from([&[0x12, 0x80, 0x80, 0x80, 0x03][..], &[0x0a, 0].repeat(3 << 20)].concat());
+    let mut grpc = tonic::client::Grpc::new(connect(&site.cluster.addresses(), &eve));
+    RUNTIME.block_on(async {
+        grpc.ready().await.unwrap();
+        let path = "/baton.v1.Mount/Session".parse().unwrap();
+        let answers = grpc.streaming(Request::new(tokio_stream::once(message)), path, RawBytes).await;
+        let end = tokio::time::timeout(SOON, answers.unwrap().into_inner().message()).await.unwrap();
+        assert!(!matches!(end, Ok(Some(_))), "{end:?}");
+    });
+    let grown = (site.cluster.process(node).resident_peak() - before) >> 20;
+    println!("the node has grown by {grown} MiB");
+    assert!(grown < 70, "the node has grown by {grown} MiB");
+}
