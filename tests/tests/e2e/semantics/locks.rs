@@ -294,6 +294,28 @@ fn a_program_that_slept_through_the_loss_of_its_lock_does_not_write_under_it() {
     assert_eq!(sh(a.dir(), "flock f -c 'echo mine > f'; cat f"), "mine\n");
 }
 
+#[test]
+fn a_standby_goes_on_waiting_for_a_lock_after_its_mount_has_lost_the_session() {
+    let cluster = Cluster::start();
+    let (mut a, b) = two(&cluster);
+    sh(b.dir(), "touch f");
+    let active = holder(&b.path("f"));
+    let mut command = Command::new("sh");
+    // Given a path, `flock` would open the file again after EIO.
+    command.args(["-c", "exec 9<>\"$0\"; flock 9 && echo standby >&9 && echo wrote"]).arg(a.path("f"));
+    let mut standby = Process::start("standby", command);
+    let shows =
+        |count| (locks(&["ls", &cluster.addresses()])["locks"].as_array().unwrap().len() == count).then_some(());
+    eventually("the waiter", PATIENCE, || shows(2));
+    a.process().signal(Signal::STOP);
+    eventually("the end of its session", PATIENCE, || shows(1));
+    a.process().signal(Signal::CONT);
+    eventually("the waiter in the next session", Duration::from_secs(30), || shows(2));
+    drop(active);
+    standby.wait_for_line("wrote", Duration::from_secs(30));
+    assert_eq!(sh(b.dir(), "cat f"), "standby\n");
+}
+
 /// Returns the output of `baton lock` with `--json`.
 fn locks(args: &[&str]) -> serde_json::Value {
     let output = baton().arg("lock").args(args).arg("--json").output().unwrap();
