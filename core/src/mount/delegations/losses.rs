@@ -62,14 +62,16 @@ impl Losses {
         self.make_due(ino, &ALL_REPORTS);
     }
 
-    /// Notes that a mapped page could not be written. Returns whether to log that. The kernel makes `fsync` and `close`
-    /// fail by itself, but a linker calls neither before it renames its output.
+    /// Notes that a mapped page could not be written. Returns whether to log that. The kernel makes `fsync` fail
+    /// by itself, but only the first close of any descriptor. A linker calls neither before it renames its output.
     pub(crate) fn add_mapped(&mut self, ino: Ino, now: u64) -> bool {
         let is_news = !self.has(ino, Report::Rename) || now >= self.logged + LOG_PAUSE_US;
         if is_news {
             self.logged = now;
         }
         self.make_due(ino, &[Report::Link, Report::Rename]);
+        // This report counts as made, so it ends with the file's last close and spares the next writer.
+        self.due.entry((ino, Report::Close)).or_insert(Due { noted: self.noted, first: Some(now) });
         is_news
     }
 

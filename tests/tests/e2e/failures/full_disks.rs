@@ -74,6 +74,14 @@ os.close(file)
 ctypes.memset(at, 1, 8192)
 libc.munmap(at, 8192)
 os.rename('new', 'good')";
+    // The kernel reports the loss only to the first close.
+    const WRITER: &str = "
+import ctypes, mmap, os
+file = os.open('new', os.O_RDWR)
+with mmap.mmap(file, 8192) as pages:
+    pages[0] = 1
+ctypes.CDLL(None).close(os.dup(file))
+os.close(file)";
     let (Some(disk), Some(python)) = (SmallDisk::new(600), program("python3")) else { return };
     let cluster = Cluster::start_in(&[disk.path().join("node")]);
     let mut mounts =
@@ -87,6 +95,9 @@ os.rename('new', 'good')";
         assert!(linked.err.contains("Input/output error: 'new' -> 'good'"), "{linked:?}");
         assert_eq!(sh(mount.dir(), "cat good"), "good\n");
         assert!(mount.process().said().contains("through a mapping cannot be written"));
+        let closed = try_sh(mount.dir(), &format!("{} - <<'END'{WRITER}\nEND", python.display()));
+        assert!(closed.err.contains("Input/output error"), "{closed:?}");
+        sh(mount.dir(), &format!("{} -c \"import os; os.close(os.open('new', os.O_RDWR))\"", python.display()));
     }
 }
 
