@@ -184,6 +184,15 @@ impl MountMachine {
         self.go_on(id, |running| running.changed(answer));
     }
 
+    /// Whether a writer's close waits for the journal. A mount that ends stops working ahead, but may still have changes.
+    pub(super) fn makes_close_wait(&self) -> bool {
+        match self.delegations.durable {
+            Durable::Fsync => false,
+            Durable::Close => true,
+            Durable::Op => self.journal.has_changes(),
+        }
+    }
+
     /// Returns the outcome of an `fsync` or a close that need not wait.
     pub(super) fn settle_sync(&mut self, call: &Call) -> Option<Result<Done, Errno>> {
         let (ino, report) = match *call {
@@ -194,7 +203,7 @@ impl MountMachine {
         if ino.is_some_and(|ino| self.delegations.losses.report(ino, report, self.now)) {
             return Some(Err(Errno::EIO));
         }
-        let waits = report == Report::Sync || ino.is_some() && self.delegations.durable == Durable::Close;
+        let waits = report == Report::Sync || ino.is_some() && self.makes_close_wait();
         (!waits || self.journal.is_applied()).then_some(Ok(Done::Nothing))
     }
 

@@ -235,8 +235,7 @@ impl MountMachine {
 
     /// Whether closing a descriptor of this open file neither releases a lock, nor waits, nor reports a lost write.
     pub fn is_trivial_close(&self, ino: Ino, handle: Handle) -> bool {
-        let is_idle =
-            |written| self.durable() != Durable::Close && !self.delegations.losses.has(written, Report::Close);
+        let is_idle = |written| !self.makes_close_wait() && !self.delegations.losses.has(written, Report::Close);
         !self.locks.may_hold(ino) && self.handles.written_by(handle).is_none_or(is_idle)
     }
 

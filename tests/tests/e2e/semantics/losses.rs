@@ -121,6 +121,21 @@ fn a_mount_says_that_it_waits_for_its_last_changes_and_another_signal_gives_them
 }
 
 #[test]
+fn a_close_that_promises_durability_fails_while_the_mount_ends_with_unsent_changes() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut cluster = Cluster::start();
+    let mut a = mount(&cluster.addresses(), "close");
+    let [written, _] = stop_nodes_and_write(&mut cluster, &a);
+    a.process().signal(Signal::TERM);
+    a.process().wait_for_line("baton: waiting for the cluster to confirm", PATIENCE);
+    assert!(a.process().is_running());
+    assert_eq!(nix::unistd::close(written), Err(nix::errno::Errno::EIO));
+}
+
+#[test]
 fn the_helper_of_umount_returns_only_when_the_cluster_has_the_last_changes() {
     if !is_root() || ran_alone() {
         return;
