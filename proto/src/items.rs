@@ -1,4 +1,4 @@
-//! Counts the items in a client's message before the message is decoded.
+//! Counts the items in a mount's message before the message is decoded.
 //!
 //! An empty item of a list takes two bytes on the wire, and hundreds in memory. The checks of each list come after the
 //! decoding, which is too late for millions of items. So this module first follows the fields that lead to lists of
@@ -8,7 +8,7 @@ use crate::v1;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::any::TypeId;
 
-/// The most nested messages. An honest client sends half as many at most.
+/// The most nested messages. An honest mount sends half as many at most.
 const ITEMS_MAX: usize = 32_768;
 
 /// The fields of a message that are lists of messages or lead to such lists, by their numbers in `proto/`.

@@ -33,12 +33,12 @@ type Holder = (Ino, u64, LockKind);
 struct Held {
     /// The open file through which the owner locked last.
     through: Handle,
-    got: Got,
+    gained: Gained,
 }
 
-/// The most that an owner's calls have brought.
+/// The best result of an owner's lock calls so far.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Got {
+enum Gained {
     Nothing,
     /// A call has timed out. The nodes may still grant its lock, but no program relies on that.
     Timeout,
@@ -78,13 +78,13 @@ impl Locks {
     /// Returns the outcome of a call that needs no node: it gives back a lock where none was taken, or relies on lost
     /// locks.
     pub(super) fn settle(&mut self, call: &Call) -> Option<Result<Done, Errno>> {
-        if call.relies_on_locks().is_some_and(|ino| self.lost.contains(&ino)) {
+        if self.has_lost(call) {
             return Some(Err(Errno::EIO));
         }
         match *call {
             Call::Lock { ino, owner, kind, handle, .. } => {
                 let held = self.holders.entry((ino, owner, kind));
-                held.or_insert(Held { through: handle, got: Got::Nothing }).through = handle;
+                held.or_insert(Held { through: handle, gained: Gained::Nothing }).through = handle;
                 None
             }
             Call::Unlock { ino, owner, kind, start, end } => {
@@ -109,11 +109,11 @@ impl Locks {
             let holder = (ino, owner, kind);
             match failed {
                 None | Some(Errno::ETIMEDOUT) => {
-                    let got = if failed.is_none() { Got::Lock } else { Got::Timeout };
-                    let got = self.holders.get(&holder).map_or(got, |held| held.got.max(got));
-                    self.holders.insert(holder, Held { through: handle, got });
+                    let gained = if failed.is_none() { Gained::Lock } else { Gained::Timeout };
+                    let gained = self.holders.get(&holder).map_or(gained, |held| held.gained.max(gained));
+                    self.holders.insert(holder, Held { through: handle, gained });
                 }
-                Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| held.got == Got::Nothing) => {
+                Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| held.gained == Gained::Nothing) => {
                     self.holders.remove(&holder);
                 }
                 Some(_) => {}
@@ -159,7 +159,7 @@ impl Locks {
     /// Gives up all locks, because the session is over. Returns the open objects on which some may have been held.
     /// An owner that has only asked for a lock loses nothing, and may go on waiting in the next session.
     pub(super) fn lose_all(&mut self, open: &BTreeSet<Ino>) -> Vec<Ino> {
-        let granted = std::mem::take(&mut self.holders).into_iter().filter(|(_, held)| held.got == Got::Lock);
+        let granted = std::mem::take(&mut self.holders).into_iter().filter(|(_, held)| held.gained == Gained::Lock);
         let lost: BTreeSet<Ino> = granted.map(|((ino, ..), _)| ino).filter(|ino| open.contains(ino)).collect();
         self.lost.extend(&lost);
         self.broken.clear();
@@ -169,7 +169,16 @@ impl Locks {
 
     /// Returns the calls that rely on lost locks.
     pub(super) fn relying_on_lost(&self, calls: &Calls) -> Vec<CallId> {
-        calls.those(|running| running.call.relies_on_locks().is_some_and(|ino| self.lost.contains(&ino)))
+        calls.those(|running| self.has_lost(&running.call))
+    }
+
+    fn has_lost(&self, call: &Call) -> bool {
+        call.relies_on_locks().is_some_and(|ino| self.lost.contains(&ino))
+    }
+
+    /// Returns the error for the kernel. A wait that a break has ended must not look like one that a signal has ended.
+    pub(super) fn reason(&self, why: Errno, call: &Call) -> Errno {
+        if why == Errno::EINTR && self.has_lost(call) { Errno::EIO } else { why }
     }
 
     /// Notes that an operator broke the locks on this object. Returns the calls that rely on them and sent nothing yet.

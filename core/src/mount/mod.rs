@@ -360,7 +360,8 @@ impl MountMachine {
             }
         }
         let Some(running) = self.calls.end(id) else { return };
-        let outcome = outcome.or_else(|why| self.kernel.instead_of(running.reason(why), &running.call));
+        let reason = |why| self.locks.reason(running.reason(why), &running.call);
+        let outcome = outcome.or_else(|why| self.kernel.instead_of(reason(why), &running.call));
         self.note_lost_pages(&running.call, &outcome);
         let valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
         if outcome.is_ok() && valid.pages != Pages::Known {
@@ -512,16 +513,25 @@ impl MountMachine {
     /// so.
     fn fenced(&mut self) {
         self.delegations.losses.add_names(self.session.commands().ops().chain(self.journal.unsent()));
+        // No reply will correct the copies of the names that these commands change.
+        for id in self.calls.those(|running| running.command().is_some()) {
+            self.with_kernel(|kernel, mount| kernel.doubt_names(id, mount));
+        }
         let mut lost = BTreeSet::from_iter(self.session.end());
         lost.remove(&JOURNAL);
         let (unsaved, failing) = self.lose_journal();
+        // A request for a lock has no effect beyond its session, so a waiter just repeats it.
+        let waits = |id: &CallId| self.calls.get(*id).is_some_and(|running| running.call.waits_for_others());
+        let waiters = Vec::from_iter(lost.extract_if(.., waits));
+        self.calls.parked.extend(waiters);
         lost.extend(failing);
         lost.extend(self.calls.those(Running::needs_its_session));
         let unlocked = self.locks.lose_all(&self.handles.inos());
         self.out.push(Output::Fenced { lost: lost.len(), unlocked, unsaved });
         // Nothing may be written that relied on lost locks either: others may have them by now.
         lost.extend(self.locks.relying_on_lost(&self.calls));
-        // The locks of closed files are gone too. A late unlock could end the lock of their number's next owner.
+        // The locks of closed files are gone too. A late unlock could end a new lock, because the kernel reuses owner
+        // numbers.
         let unlocks = self.calls.those(|running| matches!(running.call, Call::Unlock { .. }));
         lost.extend(unlocks.into_iter().filter(|id| !is_a_programs(*id)));
         for call in lost {

@@ -47,7 +47,7 @@ impl MountMachine {
     /// Logs that a call is slow. On a soft mount the call fails when its time is over.
     fn lose_patience(&mut self, id: CallId) {
         let is_over = self.calls.get(id).is_some_and(|running| self.hearing.is_over(running, self.now));
-        if is_over && !self.with_kernel(|kernel, mount| kernel.lets_time_out(id, mount)) {
+        if is_over && !self.with_kernel(|kernel, mount| kernel.doubt_names(id, mount)) {
             return;
         }
         let Some(running) = self.calls.get_mut(id) else { return };

@@ -63,7 +63,8 @@ impl Losses {
     }
 
     /// Notes that a mapped page could not be written. Returns whether to log that. The kernel makes `fsync` fail
-    /// by itself, but only the first close of any descriptor. A linker calls neither before it renames its output.
+    /// by itself. It fails only one close, which may be another program's. A linker calls neither before it renames its
+    /// output.
     pub(crate) fn add_mapped(&mut self, ino: Ino, now: u64) -> bool {
         let is_news = !self.has(ino, Report::Rename) || now >= self.logged + LOG_PAUSE_US;
         if is_news {

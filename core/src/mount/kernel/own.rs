@@ -106,7 +106,7 @@ impl Kernel {
 
     /// Drops the copies of the names and rights that the command of a call changes. Returns whether the kernel has
     /// forgotten them, so that the call may time out.
-    pub(crate) fn lets_time_out(&mut self, id: CallId, mount: &mut Context<'_>) -> bool {
+    pub(crate) fn doubt_names(&mut self, id: CallId, mount: &mut Context<'_>) -> bool {
         let Some(op) = mount.commands.of(id).map(Op::plain) else { return true };
         let rights = if let Op::SetAttr(set) = op { Some(Object::Rights(set.ino)) } else { None };
         let objects: Vec<Object> = names_of(op).chain(rights).collect();

@@ -520,3 +520,16 @@ fn the_kernel_keeps_nothing_of_a_reply_that_follows_an_answer_under_copies() {
     s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::Attr(attr(5))))]));
     assert_eq!(s.valid(), Some(Valid::default()));
 }
+
+/// The node recalls no name for the mount's own command, and no reply will correct it.
+#[test]
+fn a_name_is_dropped_if_the_session_ends_while_a_command_changes_it() {
+    let mut s = Script::leased(&lookup("f"));
+    s.learn(&lookup("f"), of_name("f"));
+    s.unlink();
+    let has_name = |s: &Script| s.mount.copies.cache.holds(&Object::Entry(Ino::ROOT, name("f")));
+    assert!(has_name(&s));
+    s.gone(1);
+    s.welcome(2);
+    assert!(!has_name(&s));
+}

@@ -66,6 +66,36 @@ fn a_program_that_has_only_waited_for_a_lock_loses_nothing_with_the_session() {
     }
 }
 
+/// A node that lacks the end of the session has the mount repeat its request in vain.
+#[test]
+fn a_waiter_repeats_an_unanswered_request_in_the_next_session() {
+    let mut s = Script::connected();
+    s.open();
+    s.call(lock(1, true));
+    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
+    s.out.clear();
+    s.wait(1_000_000);
+    let id = s.asked()[0];
+    s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Queued), facts: Vec::new() });
+    s.gone(1);
+    assert_eq!(s.outcomes(), []);
+    s.welcome(2);
+    assert_matches!(s.commands()[..], [Op::Lock(_)]);
+}
+
+/// The kernel would take EINTR for a signal, and give the program its internal error 512.
+#[test]
+fn old_news_of_a_break_end_a_wait_with_eio() {
+    let mut s = Script::connected();
+    s.open();
+    let waits = s.call(lock(1, true));
+    let queued = |number| ToMount::Replies(vec![(number, Reply::Done(Answer::Queued))]);
+    s.says(queued(1));
+    s.says(ToMount::LocksBroken { ino: Ino(5) });
+    s.says(queued(2));
+    assert_eq!(s.outcomes(), [(waits, Err(Errno::EIO))]);
+}
+
 #[test]
 fn bytes_on_their_way_to_a_slice_are_not_written_under_a_lost_lock() {
     let mut s = Script::connected();
