@@ -155,7 +155,7 @@ impl Connector {
     }
 
     /// Handles a node's error. After a removal from the access list, programs get errors and wait no longer.
-    fn not_let_in(&self, client: &Client, status: &Status) -> NotConnected {
+    fn not_let_in(&self, client: &Arc<Client>, status: &Status) -> NotConnected {
         let why = status.message().to_owned();
         match status.code() {
             Code::PermissionDenied => {
@@ -164,6 +164,10 @@ impl Connector {
                 }
                 let _first = self.line.refusal.set(why.clone());
                 self.line.closing.store(true, Ordering::SeqCst);
+                // The session has ended with the access. A mount that was cut off then has not heard of that.
+                if let Some(session) = client.session() {
+                    client.drive(Input::Node(ToMount::Gone { session }));
+                }
                 client.give_up();
                 NotConnected::Refused(why)
             }

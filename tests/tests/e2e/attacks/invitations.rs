@@ -3,10 +3,13 @@
 use super::hostile::{Hostile, ino, write};
 use super::site::{SOON, Site};
 use crate::semantics::ahead::held_file;
+use crate::semantics::losses::stop_nodes_and_write;
 use baton_proto::connection::Credentials;
-use baton_tests::harness::{Cluster, eventually, folder, sh, try_sh};
+use baton_tests::harness::{Cluster, eventually, folder, go_first, ran_alone, sh, try_sh};
 use rustix::fs::OFlags;
+use rustix::process::Signal;
 use std::io::Write;
+use std::process::{Command, Stdio};
 
 #[test]
 fn one_of_many_machines_at_once_gets_in_with_an_invitation() {
@@ -55,6 +58,27 @@ fn a_guest_loses_no_accepted_write_when_its_time_is_over() {
     let before = log.metadata().unwrap().len();
     let accepted = std::iter::repeat_with(|| log.write_all(b".")).take_while(Result::is_ok).count() as u64;
     assert!(std::fs::metadata(site.cluster.mount().path("log")).unwrap().len() >= before + accepted);
+}
+
+#[test]
+fn a_guest_that_was_removed_while_it_slept_reports_its_lost_writes() {
+    if ran_alone() {
+        return;
+    }
+    go_first();
+    let mut site = Site::start(1);
+    let mut laptop = site.mount("laptop", "");
+    let [written, _] = stop_nodes_and_write(&mut site.cluster, &laptop);
+    // `dd` closes the file when its input ends. This process could start no program with a file of a frozen mount.
+    let writer = Command::new("dd").stdin(Stdio::piped()).stdout(written).stderr(Stdio::piped()).spawn().unwrap();
+    site.cluster.kill(1);
+    laptop.process().signal(Signal::STOP);
+    site.cluster.restart(1);
+    site.shell.sh("baton access rm laptop");
+    laptop.process().signal(Signal::CONT);
+    eventually("the mount logs the loss", SOON, || laptop.process().said().contains("may be lost").then_some(()));
+    let closed = writer.wait_with_output().unwrap();
+    assert!(String::from_utf8_lossy(&closed.stderr).contains("Input/output error"), "{closed:?}");
 }
 
 #[test]

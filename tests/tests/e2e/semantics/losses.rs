@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 /// Leaves the nodes stopped, and a write of `x`s in the mount's journal: a long write stays there until its slice is
 /// stored. Returns the file that was written, and a second open of it.
-fn stop_nodes_and_write(cluster: &mut Cluster, mount: &Mount) -> [File; 2] {
+pub(crate) fn stop_nodes_and_write(cluster: &mut Cluster, mount: &Mount) -> [File; 2] {
     stop_nodes_and_write_to(cluster, mount, "file")
 }
 

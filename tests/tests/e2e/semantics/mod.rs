@@ -12,7 +12,7 @@ mod editing;
 mod histories;
 mod holders;
 mod locks;
-mod losses;
+pub(crate) mod losses;
 mod mappings;
 mod moves;
 mod parents;
