@@ -234,8 +234,9 @@ impl Client {
     /// Begins a call. `done` is called when the call has ended, perhaps before this returns.
     pub fn begin(self: &Arc<Self>, who: Who, call: Call, done: OnDone) {
         let done = if call.writes_mapped().is_some() { self.noting_loss(done) } else { done };
-        // A node would refuse the slices of a long write without saying why.
-        if matches!(call, Call::Write { .. }) && self.rights().read_only {
+        // A node would refuse the slices of a long write without saying why. Mapped pages go on to the machine, which
+        // notes their loss.
+        if matches!(call, Call::Write { mapped: false, .. }) && self.rights().read_only {
             return done(Err(Errno::EROFS), Kept::default());
         }
         let id = CallId(self.next_call.fetch_add(1, Ordering::Relaxed));

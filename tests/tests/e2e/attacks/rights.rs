@@ -8,7 +8,7 @@ use baton_core::meta::ops::*;
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::session::{Command, ToNode};
 use baton_core::types::{Cookie, Cred, Errno, Ino, SliceId};
-use baton_tests::harness::{eventually, go_first, is_root, sh, sh_within, skip, try_sh};
+use baton_tests::harness::{eventually, go_first, is_root, program, sh, sh_within, skip, try_sh};
 use rustix::fs::OFlags;
 use std::assert_matches;
 use std::fs::{self, File, Permissions};
@@ -264,6 +264,36 @@ fn a_read_only_mount_changes_nothing() {
     assert_eq!(call(&connect(&address, &guest), "Compute/Run"), Code::PermissionDenied);
     assert_eq!(sh(mount.dir(), "cat f"), "text\n");
     site.logged("guest eve", "Unlink");
+}
+
+#[test]
+fn a_mapped_page_that_is_lost_with_the_right_to_write_is_reported() {
+    const WRITER: &str = "
+import ctypes, mmap, os, time
+file = os.open('new', os.O_RDWR)
+with mmap.mmap(file, 4096) as pages:
+    print('mapped', flush=True)
+    while not os.path.exists('go'):
+        time.sleep(0.05)
+    pages[0] = 1
+ctypes.CDLL(None).close(os.dup(file))
+os.close(file)";
+    let Some(python) = program("python3") else { return };
+    let site = Site::start(1);
+    let mut mount = site.mount("bob", "");
+    sh(mount.dir(), "truncate -s 4096 new; sync new");
+    fs::write(site.shell.here.join("writer.py"), WRITER).unwrap();
+    std::os::unix::fs::symlink(mount.path("new"), site.shell.here.join("new")).unwrap();
+    let mut writer = site.shell.begin(&format!("{} writer.py", python.display()));
+    writer.wait_for_line("mapped", SOON);
+    let mut probe = File::create(mount.path("probe")).unwrap();
+    site.shell.sh("baton access set bob --read-only");
+    // A node refuses the slice of a long write with another error.
+    let is_read_only = |error: &std::io::Error| error.kind() == std::io::ErrorKind::ReadOnlyFilesystem;
+    eventually("the mount knows its rights", SOON, || probe.write(&[1; 200_000]).err().filter(is_read_only));
+    site.shell.sh("touch go");
+    assert!(!writer.wait_for_end(SOON).success() && writer.said().contains("Input/output error"), "{}", writer.said());
+    assert!(mount.process().said().contains("through a mapping cannot be written"));
 }
 
 #[test]
