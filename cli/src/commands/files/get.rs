@@ -253,7 +253,9 @@ impl Fetcher<'_> {
     /// Fetches a file as it was at one moment. Returns false if the file changed meanwhile.
     fn fetch(&self, file: &OpenFile<'_>, job: &Job) -> Result<bool, Why> {
         let resumes = file.attr.size >= WORTH_RESUMING;
-        let name = if resumes { part_name(None, (file.attr.ino, file.attr.content)) } else { unique_part_name(None) };
+        // Another cluster may have a file with the same numbers, and a folder two names of one file.
+        let source = (file.attr.ino, file.attr.content, file.attr.btime, job.local.file_name());
+        let name = if resumes { part_name(None, source) } else { unique_part_name(None) };
         let (mut into, part) = open_part(&job.local, &name)?;
         let resumes = resumes && part.ends_with(local_name(&name));
         let mut fetch = || -> Result<bool, Why> {
