@@ -3,11 +3,12 @@
 //! An upload writes to a file with a temporary name, and renames the file when all bytes are stored. The same source
 //! gets the same temporary name, so an interrupted upload can be resumed. The cluster carries out the requests in any
 //! order, but at most [`WINDOW`] of them are unanswered. So an interrupted file can have gaps only in its last
-//! [`WINDOW`] chunks, and these are sent again.
+//! [`WINDOW`] chunks, and these are sent again. An upload that may be resumed locks its file, so that it cannot write
+//! there any more once another one has taken over.
 
 use super::room::Taken;
 use super::{OpenFile, Tree, Why};
-use baton_core::limits::{INLINE_WRITE_MAX, SLICE_MAX};
+use baton_core::limits::{INLINE_WRITE_MAX, SESSION_LEASE_MS, SLICE_MAX};
 use baton_core::meta::ops::{ReadLayout, RenameHow, WriteAt};
 use baton_core::meta::{Answer, Layout, PieceSource, Query};
 use baton_core::mount::{Call, Done};
@@ -17,6 +18,7 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, Instant};
 
 /// The size of one request: a whole slice, which is stored without being cut or joined.
 const CHUNK: usize = SLICE_MAX;
@@ -24,6 +26,9 @@ const CHUNK: usize = SLICE_MAX;
 const WINDOW: usize = 4;
 /// The permissions of an incomplete file: only its owner has access.
 const PART_MODE: u16 = 0o600;
+/// The time within which the lock of a killed upload ends, and the pause between two tries to get it.
+const LOCK_ENDS_WITHIN: Duration = Duration::from_millis(SESSION_LEASE_MS + 5_000);
+const LOCK_AGAIN: Duration = Duration::from_millis(200);
 
 /// Progress of [`Tree::store`], in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,11 +94,13 @@ impl Tree {
         &self,
         (dir, name): (Ino, &Name),
         part: &Name,
-        source: impl Read + Seek,
+        mut source: impl Read + Seek,
         how: (u16, Stamp),
         sent: impl FnMut(Sent),
     ) -> Result<(), Why> {
-        let (file, used) = self.open_part((dir, name), part)?;
+        let may_be_resumed = source.seek(SeekFrom::End(0))? > (WINDOW * CHUNK) as u64;
+        source.rewind()?;
+        let (file, used) = self.open_part((dir, name), part, may_be_resumed)?;
         let stored = self.complete(&file, (dir, name), &used, source, how, sent);
         if stored.is_err() && used != *part {
             let _gone = self.remove(dir, &used, Kind::File);
@@ -127,22 +134,25 @@ impl Tree {
     }
 
     /// Opens the part of an upload, and returns it with its name. Others can guess that name, so a file of another user
-    /// is not resumed, nor is one with further names. The upload gets a unique name then.
-    fn open_part(&self, (dir, name): (Ino, &Name), part: &Name) -> Result<(OpenFile<'_>, Name), Errno> {
+    /// is not resumed, nor is one with further names, or one that another upload still writes. The upload gets a unique
+    /// name then.
+    fn open_part(&self, (dir, name): (Ino, &Name), part: &Name, locks: bool) -> Result<(OpenFile<'_>, Name), Errno> {
         match self.create_or_open(dir, part, PART_MODE, true) {
             Err(Errno::EEXIST) => {}
+            Ok(new) if locks && !new.try_lock()? => {}
             outcome => return Ok((outcome?, part.clone())),
         }
         // The nodes may give a guest's files to another user, and only a new file shows to which one.
         let unique = unique_part_name(Some(name));
         let new = self.create_or_open(dir, &unique, PART_MODE, true)?;
-        match self.create_or_open(dir, part, PART_MODE, false) {
-            Ok(found) if (found.attr.uid, found.attr.nlink) == (new.attr.uid, 1) => {
-                self.remove(dir, &unique, Kind::File)?;
-                Ok((found, part.clone()))
-            }
-            _ => Ok((new, unique)),
+        if let Ok(mut found) = self.create_or_open(dir, part, PART_MODE, false)
+            && (found.attr.uid, found.attr.nlink) == (new.attr.uid, 1)
+            && (!locks || found.takes_over(dir, part) == Ok(true))
+        {
+            self.remove(dir, &unique, Kind::File)?;
+            return Ok((found, part.clone()));
         }
+        Ok((new, unique))
     }
 
     /// Creates a file that gets its name when it has all bytes. Fails if the name exists, and leaves nothing behind.
@@ -192,6 +202,23 @@ impl Tree {
 }
 
 impl OpenFile<'_> {
+    /// Locks the part of an earlier upload. Returns `false` if that upload goes on, or has completed the file meanwhile.
+    fn takes_over(&mut self, dir: Ino, part: &Name) -> Result<bool, Errno> {
+        let began = Instant::now();
+        while !self.try_lock()? {
+            if began.elapsed() >= LOCK_ENDS_WITHIN {
+                return Ok(false);
+            }
+            std::thread::sleep(LOCK_AGAIN);
+        }
+        let there = self.tree.look_in(dir, part)?;
+        let is_same = there.ino == self.attr.ino;
+        if is_same {
+            self.attr = there;
+        }
+        Ok(is_same)
+    }
+
     /// Writes all bytes of the source to the file, from `offset` on, and truncates the file after them.
     fn write_from(&self, offset: u64, source: &mut impl Read, sent: &mut impl FnMut(u64)) -> Result<(), Why> {
         let mut under_way: VecDeque<(Taken<'_>, u64, Waiting)> = VecDeque::new();

@@ -219,15 +219,48 @@ fn d1_a_tree_is_uploaded_renamed_listed_downloaded_and_deleted() {
     place.sh("baton rm -r $T/moved; test -z \"$(baton ls $T)\"");
 }
 
+/// Returns the length of the incomplete file in a folder.
+fn part(folder: &Path) -> Option<u64> {
+    let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
+    let mut parts = entries.filter(|entry| entry.file_name().to_str().unwrap().ends_with(".part"));
+    parts.next().and_then(|part| part.metadata().ok()).map(|about| about.len())
+}
+
+#[test]
+fn a_suspended_put_does_not_write_into_the_file_that_a_second_one_has_completed() {
+    let (place, mounted) = place("suspended");
+    place.sh("head -c 150000000 /dev/urandom > film");
+    let mut first = place.begin("baton put film $T/film");
+    catch("a third of it is there", Duration::from_secs(60), || part(&mounted).filter(|length| *length > 50_000_000));
+    first.signal(Signal::STOP);
+    place.sh("baton put film $T/film");
+    sh(&mounted, "echo edited | dd of=film bs=1M seek=140 conv=notrunc,fsync");
+    first.signal(Signal::CONT);
+    first.wait_for_end(Duration::from_secs(60));
+    assert_eq!(sh(&mounted, "dd if=film bs=1M skip=140 count=1 | head -c 6 | od -An -c | tr -d ' '"), "edited\n");
+}
+
+/// Both files have the same number and the same count of writes.
+#[test]
+fn get_does_not_continue_the_part_of_another_clusters_file() {
+    let clusters = [(); 2].map(|()| Cluster::start_in(&[folder("node")]));
+    let [one, other] = clusters.each_ref().map(|cluster| Place::new(cluster, "films"));
+    for place in [&one, &other] {
+        place.sh("head -c 150000000 /dev/urandom > film; baton put film /");
+    }
+    let down = folder("down");
+    let line = format!("baton get /film {}", down.display());
+    let mut first = one.begin(&line);
+    catch("some of it is there", Duration::from_secs(60), || part(&down).filter(|length| *length > 0));
+    first.kill();
+    assert!(!down.join("film").exists(), "it was done already");
+    other.sh(&format!("{line}; cmp film {}/film", down.display()));
+}
+
 #[test]
 fn d1_a_transfer_that_was_killed_goes_on_where_it_broke_off() {
     let (place, mounted) = place("d1-killed");
     place.sh("head -c 150000000 /dev/urandom > film; mkdir down");
-    let part = |folder: &Path| -> Option<u64> {
-        let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
-        let mut parts = entries.filter(|entry| entry.file_name().to_str().unwrap().ends_with(".part"));
-        parts.next().and_then(|part| part.metadata().ok()).map(|about| about.len())
-    };
     for (line, folder) in [("baton put film $T/film", &mounted), ("baton get $T/film down", &place.here.join("down"))] {
         let mut first = place.begin(line);
         catch("half of it is there", Duration::from_secs(60), || part(folder).filter(|length| *length > 60_000_000));
