@@ -446,6 +446,7 @@ impl Client {
                 self.pace.get().into_iter().for_each(|pace| pace.made_ahead());
             }
             Output::Slow(slow) => log::slow(slow),
+            Output::PagesLost { ino, .. } if self.rights().read_only => log::pages_lost(ino, Errno::EROFS),
             Output::PagesLost { ino, why } => log::pages_lost(ino, why),
             Output::LocksBroken { ino } => log::locks_broken(ino),
             Output::Fenced { unsaved, .. } if unsaved.is_empty() && self.leaving.load(Ordering::SeqCst) => {}

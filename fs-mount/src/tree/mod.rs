@@ -19,7 +19,7 @@ mod transfer;
 mod why;
 
 pub use path::{Part, TreePath};
-pub use transfer::{Sent, is_part, part_name, unique_part_name};
+pub use transfer::{Rivals, Sent, is_part, part_name, unique_part_name};
 pub use why::Why;
 
 use crate::client::Client;

@@ -3,8 +3,8 @@
 //! An upload writes to a file with a temporary name, and renames the file when all bytes are stored. The same source
 //! gets the same temporary name, so an interrupted upload can be resumed. The cluster carries out the requests in any
 //! order, but at most [`WINDOW`] of them are unanswered. So an interrupted file can have gaps only in its last
-//! [`WINDOW`] chunks, and these are sent again. An upload that may be resumed locks its file, so that it cannot write
-//! there any more once another one has taken over.
+//! [`WINDOW`] chunks, and these are sent again. An upload with [`Rivals`] locks its file, so that it cannot write there
+//! any more once another one has taken over.
 
 use super::room::Taken;
 use super::{OpenFile, Tree, Why};
@@ -36,6 +36,14 @@ pub enum Sent {
     Now(u64),
     /// The bytes were there from an earlier try.
     Before(u64),
+}
+
+/// Whether another upload may use the same temporary name at the same time.
+#[derive(Clone, Copy)]
+pub enum Rivals {
+    None,
+    /// The function says whether to stop waiting for a rival's lock.
+    Possible(fn() -> bool),
 }
 
 /// Returns the temporary name of a file during its upload; `becomes` is its final name. The same source always gives
@@ -93,14 +101,12 @@ impl Tree {
     pub fn store(
         &self,
         (dir, name): (Ino, &Name),
-        part: &Name,
-        mut source: impl Read + Seek,
+        (part, rivals): (&Name, Rivals),
+        source: impl Read + Seek,
         how: (u16, Stamp),
         sent: impl FnMut(Sent),
     ) -> Result<(), Why> {
-        let may_be_resumed = source.seek(SeekFrom::End(0))? > (WINDOW * CHUNK) as u64;
-        source.rewind()?;
-        let (file, used) = self.open_part((dir, name), part, may_be_resumed)?;
+        let (file, used) = self.open_part((dir, name), part, rivals)?;
         let stored = self.complete(&file, (dir, name), &used, source, how, sent);
         if stored.is_err() && used != *part {
             let _gone = self.remove(dir, &used, Kind::File);
@@ -136,23 +142,25 @@ impl Tree {
     /// Opens the part of an upload, and returns it with its name. Others can guess that name, so a file of another user
     /// is not resumed, nor is one with further names, or one that another upload still writes. The upload gets a unique
     /// name then.
-    fn open_part(&self, (dir, name): (Ino, &Name), part: &Name, locks: bool) -> Result<(OpenFile<'_>, Name), Errno> {
+    fn open_part(&self, (dir, name): (Ino, &Name), part: &Name, rivals: Rivals) -> Result<(OpenFile<'_>, Name), Errno> {
         match self.create_or_open(dir, part, PART_MODE, true) {
             Err(Errno::EEXIST) => {}
-            Ok(new) if locks && !new.try_lock()? => {}
-            outcome => return Ok((outcome?, part.clone())),
+            outcome => {
+                if let Some(new) = outcome?.take_part((dir, part), rivals)? {
+                    return Ok((new, part.clone()));
+                }
+            }
         }
         // The nodes may give a guest's files to another user, and only a new file shows to which one.
         let unique = unique_part_name(Some(name));
         let new = self.create_or_open(dir, &unique, PART_MODE, true)?;
-        if let Ok(mut found) = self.create_or_open(dir, part, PART_MODE, false)
-            && (found.attr.uid, found.attr.nlink) == (new.attr.uid, 1)
-            && (!locks || found.takes_over(dir, part) == Ok(true))
-        {
-            self.remove(dir, &unique, Kind::File)?;
-            return Ok((found, part.clone()));
-        }
-        Ok((new, unique))
+        let found = self.create_or_open(dir, part, PART_MODE, false).ok();
+        let own = found.filter(|found| (found.attr.uid, found.attr.nlink) == (new.attr.uid, 1));
+        let Some(taken) = own.and_then(|own| own.take_part((dir, part), rivals).transpose()) else {
+            return Ok((new, unique));
+        };
+        self.remove(dir, &unique, Kind::File)?;
+        Ok((taken?, part.clone()))
     }
 
     /// Creates a file that gets its name when it has all bytes. Fails if the name exists, and leaves nothing behind.
@@ -202,21 +210,21 @@ impl Tree {
 }
 
 impl OpenFile<'_> {
-    /// Locks the part of an earlier upload. Returns `false` if that upload goes on, or has completed the file meanwhile.
-    fn takes_over(&mut self, dir: Ino, part: &Name) -> Result<bool, Errno> {
-        let began = Instant::now();
+    /// Locks a part against rivals. Returns `None` if a rival goes on with it, or has completed it meanwhile.
+    fn take_part(mut self, (dir, part): (Ino, &Name), rivals: Rivals) -> Result<Option<Self>, Errno> {
+        let (Rivals::Possible(stops), began) = (rivals, Instant::now()) else { return Ok(Some(self)) };
         while !self.try_lock()? {
-            if began.elapsed() >= LOCK_ENDS_WITHIN {
-                return Ok(false);
+            if stops() || began.elapsed() >= LOCK_ENDS_WITHIN {
+                return Ok(None);
             }
             std::thread::sleep(LOCK_AGAIN);
         }
-        let there = self.tree.look_in(dir, part)?;
-        let is_same = there.ino == self.attr.ino;
-        if is_same {
-            self.attr = there;
+        match self.tree.look_in(dir, part) {
+            Ok(there) if there.ino == self.attr.ino => self.attr = there,
+            Ok(_) | Err(Errno::ENOENT) => return Ok(None),
+            Err(errno) => return Err(errno),
         }
-        Ok(is_same)
+        Ok(Some(self))
     }
 
     /// Writes all bytes of the source to the file, from `offset` on, and truncates the file after them.

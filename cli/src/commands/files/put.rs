@@ -8,7 +8,7 @@ use crate::say::complain;
 use baton_core::limits::INLINE_WRITE_MAX;
 use baton_core::meta::ops::RenameHow;
 use baton_core::types::{Attr, Errno, Ino, Kind, Name, Stamp};
-use baton_fs_mount::tree::{Sent, TreePath, Why, is_part, part_name, unique_part_name};
+use baton_fs_mount::tree::{Rivals, Sent, TreePath, Why, is_part, part_name, unique_part_name};
 use bytes::Bytes;
 use clap::Args;
 use std::collections::HashMap;
@@ -256,13 +256,17 @@ impl Sender<'_> {
         }
         let (tree, how) = (&self.at.tree, (mode(&file.about), modified(&file.about)));
         let resumes = file.about.len() >= WORTH_RESUMING;
-        let part =
-            if resumes { part_name(Some(name), source(&job.local, &file.about)) } else { unique_part_name(Some(name)) };
+        let (part, rivals) = match resumes {
+            true => {
+                (part_name(Some(name), source(&job.local, &file.about)), Rivals::Possible(interrupt::was_signalled))
+            }
+            false => (unique_part_name(Some(name)), Rivals::None),
+        };
         let moved = |sent| match sent {
             Sent::Now(bytes) => self.progress.moved(bytes),
             Sent::Before(bytes) => self.progress.found(bytes),
         };
-        let sent = tree.store((job.dir, name), &part, Stoppable(&mut file), how, moved);
+        let sent = tree.store((job.dir, name), (&part, rivals), Stoppable(&mut file), how, moved);
         // The part of a file that has changed is never continued.
         if sent.is_err() && !(resumes && file.check().is_ok()) {
             let _gone = tree.remove(job.dir, &part, Kind::File);

@@ -15,7 +15,7 @@ use baton_core::limits::INLINE_WRITE_MAX;
 use baton_core::meta::DirEntry;
 use baton_core::meta::ops::RenameHow;
 use baton_core::types::{Attr, Errno, Ino, Kind, Name, Stamp};
-use baton_fs_mount::tree::{LeftOpen, OpenFile, Tree, TreePath, Why, part_name};
+use baton_fs_mount::tree::{LeftOpen, OpenFile, Rivals, Tree, TreePath, Why, part_name};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
@@ -285,7 +285,7 @@ impl There {
         let part = part_name(Some(&name_of(path)?), (here.at(path), thing.id, thing.time, here.marks.sum(thing.id)));
         let to = staged(path);
         let (dir, name) = self.location(&to)?;
-        match self.tree().store((dir, &name), &part, &file, attributes, |_| {}) {
+        match self.tree().store((dir, &name), (&part, Rivals::None), &file, attributes, |_| {}) {
             Err(why) if errno(&why) == Some(Errno::ESTALE) => return Ok(Err(Overtaken)),
             stored => stored?,
         }
