@@ -158,8 +158,8 @@ impl Holders {
         // A new leader knows the holders only from the state, and that may still lack entries of the last term.
         let holds =
             |session| self.holders.contains_key(&session) || here.state.read().delegations.0.contains_key(&session);
-        here.is_settled() && !list.sessions_of(who).any(holds)
-            || here.mono() >= *self.winding_down.entry(who).or_insert(here.mono() + WIND_DOWN_US)
+        let wound_down = *self.winding_down.entry(who).or_insert(here.mono() + WIND_DOWN_US);
+        here.is_settled() && !list.sessions_of(who).any(holds) || here.mono() >= wound_down
     }
 
     /// Notes a sign of life. Over a narrow link, a renewal may wait for seconds after the journal.

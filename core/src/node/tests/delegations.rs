@@ -1,6 +1,6 @@
 //! Conversations about delegations in which a follower has tokens.
 
-mod new_leader;
+mod changes;
 
 use super::*;
 use crate::meta::ops::{

@@ -1,7 +1,7 @@
-//! Delegations while the leader changes.
+//! Delegations while the leader or a holder's rights change.
 
 use super::*;
-use crate::types::{AccessChange, AccessOrder, Invite, Principal, Rights};
+use crate::types::{AccessChange, AccessOrder, Invite, Principal, Rights, Space};
 
 impl Cluster {
     /// Has the leader step down. Returns as soon as a node leads, which is before its first tick.
@@ -26,22 +26,45 @@ impl Cluster {
     }
 }
 
-#[test]
-fn a_new_leader_gives_a_guest_time_to_send_its_changes_before_it_is_restricted() {
-    let (mut cluster, node, _) = with_files();
+/// Admits a guest, and attaches its mount. Returns the mount's session, and an order that makes the guest read-only.
+fn attach_guest(cluster: &mut Cluster, node: NodeId) -> (SessionId, AccessChange) {
     let (name, ticket) = (String::from("laptop"), [1; 32]);
     let invite = Invite { name: name.clone(), rights: Rights::USUAL, by: String::new(), ticket, within: 60 };
     assert!(cluster.changes_access(AccessChange::Invite(invite)));
     assert!(cluster.changes_access(AccessChange::Admit { ticket, key: [2; 32] }));
     let (guest, _) = cluster.machine(node).here.state.access().find(|_| true).unwrap();
     cluster.peers.get_mut(&node).unwrap().inbox.push(Input::MountIs(B, Principal::Guest(guest)));
-    let holder = cluster.attach_at(node, B);
+    (cluster.attach_at(node, B), AccessChange::Set { name, rights: Rights { read_only: true, ..Rights::USUAL } })
+}
+
+#[test]
+fn a_guest_gets_no_first_lease_while_its_restriction_is_on_its_way() {
+    for is_restricted in [false, true] {
+        let (mut cluster, ..) = with_files();
+        let (leader, space) = (cluster.leader(), Space { total: 1 << 40, free: 1 << 39 });
+        cluster.peers.values_mut().for_each(|peer| peer.inbox.push(Input::Space(space)));
+        cluster.pass(2_500_000);
+        let (_, change) = attach_guest(&mut cluster, leader);
+        let order = AccessOrder { request: 0, revision: cluster.machine(leader).here.state.access().revision, change };
+        cluster.peers.get_mut(&leader).unwrap().inbox.extend(is_restricted.then_some(Input::Access(order)));
+        cluster.says_at(leader, B, ToNode::Ask { id: 1, cred: Cred::ROOT, query: GetTerms {}.into(), keep: false });
+        let has_lease = cluster.told(B).into_iter().find_map(|told| match told {
+            ToMount::Answer { reply: Reply::Done(Answer::Terms(terms)), .. } => Some(terms.lasts > 0),
+            _ => None,
+        });
+        assert_eq!(has_lease, Some(!is_restricted));
+    }
+}
+
+#[test]
+fn a_new_leader_gives_a_guest_time_to_send_its_changes_before_it_is_restricted() {
+    let (mut cluster, node, _) = with_files();
+    let (holder, restriction) = attach_guest(&mut cluster, node);
     cluster.says_at(node, B, delegate(&FILES, holder, 1));
     cluster.pass_with(node, A, 200_000);
     assert_eq!(cluster.machine(node).here.state.holder(FILES[0]), Some(holder));
 
     cluster.elect();
-    let restriction = AccessChange::Set { name, rights: Rights { read_only: true, ..Rights::USUAL } };
     assert!(!cluster.changes_access(restriction.clone()));
     assert!((0..20).any(|_| cluster.changes_access(restriction.clone())));
 }
