@@ -20,8 +20,9 @@ use super::under_way::Calls;
 use crate::limits::FILE_SIZE_MAX;
 use crate::meta::locks::LockKind;
 use crate::meta::ops::ForgetBroken;
-use crate::types::{Errno, Ino};
+use crate::types::{Errno, Ino, Numbers};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// A call that waits for a lock asks this often.
 const ASK_US: u64 = 1_000_000;
@@ -33,16 +34,21 @@ type Holder = (Ino, u64, LockKind);
 struct Held {
     /// The open file through which the owner locked last.
     through: Handle,
-    gained: Gained,
+    /// Whether the owner was given a lock, or may still get one after a timeout. Otherwise it has only asked for one.
+    is_granted: bool,
+    /// The bytes that the program knows it has locked.
+    bytes: Numbers,
 }
 
-/// The best result of an owner's lock calls so far.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Gained {
-    Nothing,
-    /// A call has timed out. The nodes may still grant its lock, but no program relies on that.
-    Timeout,
-    Lock,
+impl Held {
+    fn asked(through: Handle) -> Held {
+        Held { through, is_granted: false, bytes: Numbers::default() }
+    }
+}
+
+/// Returns the bytes of a lock, from its first and its last one.
+fn bytes_of(start: u64, end: u64) -> Range<u64> {
+    start.min(end).min(FILE_SIZE_MAX)..end.min(FILE_SIZE_MAX) + 1
 }
 
 #[derive(Default)]
@@ -83,17 +89,18 @@ impl Locks {
         }
         match *call {
             Call::Lock { ino, owner, kind, handle, .. } => {
-                let held = self.holders.entry((ino, owner, kind));
-                held.or_insert(Held { through: handle, gained: Gained::Nothing }).through = handle;
+                self.holders.entry((ino, owner, kind)).or_insert(Held::asked(handle)).through = handle;
                 None
             }
             Call::Unlock { ino, owner, kind, start, end } => {
                 let kinds = (ino, owner, LockKind::Flock)..=(ino, owner, LockKind::Unknown);
                 let holders = self.holders.range(kinds).map(|(holder, _)| *holder);
                 let theirs: Vec<Holder> = holders.filter(|(.., of)| of.meets(kind)).collect();
-                if start == 0 && end >= FILE_SIZE_MAX {
-                    for holder in &theirs {
+                for holder in &theirs {
+                    if start == 0 && end >= FILE_SIZE_MAX {
                         self.holders.remove(holder);
+                    } else if let Some(held) = self.holders.get_mut(holder) {
+                        held.bytes.cut(bytes_of(start, end));
                     }
                 }
                 theirs.is_empty().then_some(Ok(Done::Nothing))
@@ -105,15 +112,18 @@ impl Locks {
     /// Notes that a call has ended. If a lock was given out, its owner is entered again, because another thread may
     /// have closed the file while the call waited. Returns the calls that the mount makes now.
     pub(super) fn ended(&mut self, id: CallId, call: &Call, failed: Option<&Errno>, calls: &Calls) -> Vec<Call> {
-        if let Call::Lock { ino, owner, kind, handle, .. } = *call {
+        if let Call::Lock { ino, owner, kind, handle, start, end, .. } = *call {
             let holder = (ino, owner, kind);
             match failed {
                 None | Some(Errno::ETIMEDOUT) => {
-                    let gained = if failed.is_none() { Gained::Lock } else { Gained::Timeout };
-                    let gained = self.holders.get(&holder).map_or(gained, |held| held.gained.max(gained));
-                    self.holders.insert(holder, Held { through: handle, gained });
+                    let held = self.holders.entry(holder).or_insert(Held::asked(handle));
+                    (held.through, held.is_granted) = (handle, true);
+                    if failed.is_none() {
+                        held.bytes.cut(bytes_of(start, end));
+                        held.bytes.add(bytes_of(start, end));
+                    }
                 }
-                Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| held.gained == Gained::Nothing) => {
+                Some(Errno::EAGAIN) if self.holders.get(&holder).is_some_and(|held| !held.is_granted) => {
                     self.holders.remove(&holder);
                 }
                 Some(_) => {}
@@ -157,9 +167,9 @@ impl Locks {
 /// Lost and broken locks.
 impl Locks {
     /// Gives up all locks, because the session is over. Returns the open objects on which some may have been held.
-    /// An owner that has only asked for a lock loses nothing, and may go on waiting in the next session.
+    /// An owner without a locked byte loses nothing, and may go on waiting in the next session.
     pub(super) fn lose_all(&mut self, open: &BTreeSet<Ino>) -> Vec<Ino> {
-        let granted = std::mem::take(&mut self.holders).into_iter().filter(|(_, held)| held.gained == Gained::Lock);
+        let granted = std::mem::take(&mut self.holders).into_iter().filter(|(_, held)| !held.bytes.is_empty());
         let lost: BTreeSet<Ino> = granted.map(|((ino, ..), _)| ino).filter(|ino| open.contains(ino)).collect();
         self.lost.extend(&lost);
         self.broken.clear();

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// A set of inode numbers or of cookies, as ranges that do not touch. Both are given out in order, so there are few
-/// ranges.
+/// A set of inode numbers, cookies or locked bytes, as ranges that do not touch. Such numbers mostly follow each other,
+/// so there are few ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Numbers(BTreeMap<u64, u64>);
 
@@ -48,6 +48,13 @@ impl Numbers {
         true
     }
 
+    /// Removes those numbers of a range that the set has.
+    pub fn cut(&mut self, Range { start, end }: Range<u64>) {
+        let first = self.range_of(start).map_or(start, |cut| cut.start);
+        let last = self.0.extract_if(first..end, |_, _| true).last().map_or(end, |(_, last)| last);
+        self.0.extend([(first, start), (end, last)].into_iter().filter(|(start, end)| start < end));
+    }
+
     pub fn ranges(&self) -> impl ExactSizeIterator<Item = Range<u64>> {
         self.0.iter().map(|(start, end)| *start..*end)
     }
@@ -83,6 +90,13 @@ mod tests {
             }
             prop_assert!(numbers.ranges().all(|range| !model.contains(&range.end)));
             prop_assert!(numbers.ranges().flatten().eq(model));
+        }
+
+        #[test]
+        fn a_cut_leaves_the_other_numbers(all in prop::collection::vec(0..20u64, 0..30), start in 0..20u64, len in 1..20u64) {
+            let (mut numbers, cut) = (Numbers::from_iter(all.clone()), start..start + len);
+            numbers.cut(cut.clone());
+            prop_assert_eq!(numbers, all.into_iter().filter(|number| !cut.contains(number)).collect());
         }
     }
 }

@@ -66,6 +66,35 @@ fn a_program_that_has_only_waited_for_a_lock_loses_nothing_with_the_session() {
     }
 }
 
+#[test]
+fn only_a_range_that_is_still_locked_is_lost_with_the_session() {
+    for (unlocked, is_lost) in [([(0, 9), (20, 29)], false), ([(0, 9), (20, 28)], true)] {
+        let mut s = Script::connected();
+        let (handle, ino, owner, kind) = (s.open(), Ino(5), 1, LockKind::Process);
+        let locks = [(0, 9), (20, 29)].map(|(start, end)| Call::Lock {
+            ino,
+            handle,
+            owner,
+            kind,
+            pid: 1,
+            start,
+            end,
+            exclusive: true,
+            wait: false,
+        });
+        let unlocks = unlocked.map(|(start, end)| Call::Unlock { ino, owner, kind, start, end });
+        for (number, call) in (1..).zip(locks.into_iter().chain(unlocks)) {
+            s.call(call);
+            s.done(number);
+        }
+        s.gone(1);
+        s.welcome(2);
+        s.out.clear();
+        let call = s.call(lock(1, false));
+        assert_eq!(s.outcomes() == [(call, Err(Errno::EIO))], is_lost);
+    }
+}
+
 /// A node that lacks the end of the session has the mount repeat its request in vain.
 #[test]
 fn a_waiter_repeats_an_unanswered_request_in_the_next_session() {
