@@ -150,6 +150,8 @@ pub enum Act {
     ReleaseLocked,
     /// The locks ended with their session, or were broken. The programs do not know exactly when.
     LocksLost,
+    /// The mount hears of its session's end. The locks are lost, but a call that still waits goes on in the next session.
+    Fenced,
 }
 
 /// The result of a call.

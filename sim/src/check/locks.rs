@@ -25,6 +25,8 @@ struct Held {
     to: u64,
     began: u64,
     ended: u64,
+    /// The end of the call that asked for the lock.
+    returned: u64,
 }
 
 /// Locks with the same scope can conflict: all `flock`s, or all `fcntl` locks of one range.
@@ -63,7 +65,7 @@ impl Locks {
 
     fn hold(&mut self, record: &Record, lock: LockId, exclusive: bool, from: u64) {
         let (owner, began) = ((record.client, lock.kind), record.began);
-        let held = Held { owner, exclusive, from, to: u64::MAX, began, ended: u64::MAX };
+        let held = Held { owner, exclusive, from, to: u64::MAX, began, ended: u64::MAX, returned: record.ended };
         self.now.insert((record.client, lock), held);
     }
 
@@ -91,8 +93,11 @@ impl Locks {
                 let released = self.take(record, surely, |_| true);
                 self.released.extend(released);
             }
-            Act::LocksLost => {
-                self.end(record, false, |_| true);
+            Act::LocksLost | Act::Fenced => {
+                let waits = |held: &Held| record.act == Act::Fenced && held.returned > record.ended;
+                let own = self.now.iter().filter(|((client, _), held)| *client == record.client && waits(held));
+                let awaited = Vec::from_iter(own.map(|((_, lock), _)| *lock));
+                self.end(record, false, |lock| !awaited.contains(&lock));
                 // The session may have ended before the program released them.
                 let released = self.released.iter_mut().filter(|(by, ..)| *by == record.client);
                 released.for_each(|(.., held)| held.to = held.from);
@@ -210,6 +215,18 @@ mod tests {
         assert!(check(&history).is_err());
         call(&mut history, 1, 40, 40, Act::LocksLost, Saw::Done);
         assert_eq!(check(&history), Ok(()));
+    }
+
+    /// Seeds 21498 and 23851 with `--ahead --copies`.
+    #[test]
+    fn a_lock_that_is_granted_in_the_next_session_is_held() {
+        for (granted, is_held) in [(10, false), (30, true)] {
+            let mut history = History::default();
+            call(&mut history, 1, 0, granted, lock(RANGE, true), Saw::Done);
+            call(&mut history, 1, 20, 20, Act::Fenced, Saw::Done);
+            call(&mut history, 2, 40, 50, lock(RANGE, true), Saw::Failed(Errno::EAGAIN));
+            assert_eq!(check(&history).is_ok(), is_held);
+        }
     }
 
     #[test]

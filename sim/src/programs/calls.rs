@@ -140,7 +140,7 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, process: &Process) -> C
             Call::Unlock { ino: lockable, owner: owner_of(client, kind), kind, start: 0, end: u64::MAX }
         }
         Act::ReleaseLocked => Call::Release(handle.unwrap_or(Handle(0))),
-        Act::LocksLost => unreachable!("nothing that a program calls"),
+        Act::LocksLost | Act::Fenced => unreachable!("nothing that a program calls"),
     }
 }
 

@@ -66,14 +66,14 @@ impl Evidence {
             return Ok(false);
         }
         for lock in locks {
-            self.locks_lost(now, lock.by.owner / 2);
+            self.locks_lost(now, lock.by.owner / 2, Act::LocksLost);
         }
         Ok(!locks.is_empty())
     }
 
     /// Records that the locks of a program ended.
-    pub(crate) fn locks_lost(&mut self, now: u64, client: u64) {
-        let entry = self.history.begin(client, now, Act::LocksLost);
+    pub(crate) fn locks_lost(&mut self, now: u64, client: u64, how: Act) {
+        let entry = self.history.begin(client, now, how);
         self.history.end(entry, now, Saw::Done);
     }
 

@@ -131,7 +131,7 @@ impl Computer {
         self.has_lost |= !unsaved.is_empty();
         for process in &mut self.processes {
             process.lose_locks();
-            scene.evidence.locks_lost(scene.now, process.client);
+            scene.evidence.locks_lost(scene.now, process.client, Act::Fenced);
         }
         self.fenced += 1;
         self.fenced_at = scene.now;
