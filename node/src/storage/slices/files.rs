@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 /// The most files that are open at once: far below the 1024 that a process may have open by default.
-pub(super) const OPEN_MAX: usize = 128;
+const OPEN_MAX: usize = 128;
 
 pub(super) struct Files {
     dir: PathBuf,

@@ -76,7 +76,8 @@ impl SliceStore {
         SliceStore::open_with_segments_of(dir, SEGMENT_BYTES)
     }
 
-    fn open_with_segments_of(dir: &Path, segment_bytes: u64) -> Result<(SliceStore, OpenReport), SliceError> {
+    /// Opens a store that begins a new segment after this many bytes.
+    pub fn open_with_segments_of(dir: &Path, segment_bytes: u64) -> Result<(SliceStore, OpenReport), SliceError> {
         std::fs::create_dir_all(dir).map_err(SliceError::io("create the folder", dir))?;
         let files = Arc::new(Files::new(dir));
         let scan::Found { index, live, end, report, .. } = scan::folder(&files)?;

@@ -1,12 +1,10 @@
 mod long_slices;
 
-use super::files::OPEN_MAX;
 use super::location::ALIGN;
 use super::record::BLOCK;
 use super::*;
 use baton_core::types::SessionId;
 use bytes::Bytes;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::assert_matches;
 use std::fs::{self, File};
 use std::io::Write;
@@ -272,25 +270,6 @@ fn a_round_of_scrubbing_ends_though_slices_come_faster_than_it_reads() {
         store.scrub(*position, 1).unwrap().next
     };
     assert!(std::iter::successors(Some(ScrubPosition::default()), step).nth(10).is_none());
-}
-
-/// The limit holds for a whole process, so the test runs itself in another one.
-#[test]
-fn a_scrub_that_cannot_open_a_segment_fails() {
-    if std::env::var_os("BATON_TEST_ALONE").is_none() {
-        let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
-        let alone = alone.arg("a_scrub_that_cannot_open").env("BATON_TEST_ALONE", "1").output().unwrap();
-        let said = String::from_utf8_lossy(&alone.stdout);
-        return assert!(said.contains("1 passed"), "{said}");
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let (store, _) = SliceStore::open_with_segments_of(dir.path(), 4096).unwrap();
-    (0..=OPEN_MAX as u64).for_each(|number| store.put(id(number), &summed(number, 4000), Cache::Bypass).unwrap());
-    let usual = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: Some(0), ..usual }).unwrap();
-    let scrubbed = store.scrub(ScrubPosition::default(), u64::MAX);
-    setrlimit(Resource::Nofile, usual).unwrap();
-    assert_matches!(scrubbed, Err(SliceError::Io { .. }));
 }
 
 #[test]

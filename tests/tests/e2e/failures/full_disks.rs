@@ -9,6 +9,7 @@ use baton_tests::harness::{
     with_baton,
 };
 use raft::eraftpb::Entry;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::assert_matches;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
@@ -392,6 +393,24 @@ fn a_slice_that_the_disk_cannot_read_counts_as_damaged() {
     disk.lose_blocks();
     assert_matches!(store.get(id, 0, 5), Err(SliceError::Damaged { .. }));
     assert!(!store.is_good(id));
+}
+
+#[test]
+fn a_scrub_that_cannot_open_a_segment_fails() {
+    if ran_alone() {
+        return;
+    }
+    let (store, _) = SliceStore::open_with_segments_of(&folder("slices"), 4096).unwrap();
+    // These are more segments than the store keeps open.
+    for number in 0..200 {
+        let id = SliceId { session: SessionId(1), number };
+        store.put(id, &Summed::new(random(number, 4000).into()), Cache::Bypass).unwrap();
+    }
+    let usual = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: Some(0), ..usual }).unwrap();
+    let scrubbed = store.scrub(Default::default(), u64::MAX);
+    setrlimit(Resource::Nofile, usual).unwrap();
+    assert_matches!(scrubbed, Err(SliceError::Io { .. }));
 }
 
 #[test]
