@@ -1,4 +1,4 @@
-//! Counts the items in a mount's message before the message is decoded.
+//! Counts the items in a mount's message, or in a job, before it is decoded.
 //!
 //! An empty item of a list takes two bytes on the wire, and hundreds in memory. The checks of each list come after the
 //! decoding, which is too late for millions of items. So this module first follows the fields that lead to lists of
@@ -21,11 +21,14 @@ static REPLAY_OR_FORWARD: Shape = Shape(&[(1, &COMMAND)]);
 static REPLAY_WRITES: Shape = Shape(&[(1, &REPLAY_OR_FORWARD)]);
 static HANDOVER: Shape = Shape(&[(2, &OBJECTS)]);
 static OBJECTS: Shape = Shape(&[(1, &PLAIN)]);
+static JOB: Shape = Shape(&[(5, &PLAIN)]);
 static PLAIN: Shape = Shape(&[]);
 
 /// Whether an encoded message of type `M` may be decoded. A short one cannot have too many items.
 pub(crate) fn are_few<M: 'static>(bytes: &[u8]) -> bool {
-    TypeId::of::<M>() != TypeId::of::<v1::ToNode>() || bytes.len() <= 2 * ITEMS_MAX || count(&TO_NODE, bytes).is_some()
+    let shapes = [(TypeId::of::<v1::ToNode>(), &TO_NODE), (TypeId::of::<v1::Job>(), &JOB)];
+    let shape = shapes.into_iter().find(|(of, _)| *of == TypeId::of::<M>());
+    bytes.len() <= 2 * ITEMS_MAX || shape.is_none_or(|(_, shape)| count(shape, bytes).is_some())
 }
 
 /// Counts nested messages. Returns `None` if there are too many, or if a field is malformed: the decoder would read an
@@ -87,6 +90,12 @@ mod tests {
             });
             assert_eq!(verdicts, [may_be_decoded; 6]);
         }
+    }
+
+    #[test]
+    fn the_inputs_of_a_job_are_counted() {
+        let job = |len| v1::Job { key: 1, inputs: vec![Default::default(); len], ..Default::default() };
+        assert_eq!([ITEMS_MAX, ITEMS_MAX + 1].map(|len| are_few::<v1::Job>(&job(len).encode_to_vec())), [true, false]);
     }
 
     #[test]
