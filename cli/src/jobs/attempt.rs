@@ -8,7 +8,7 @@ use super::output::Output;
 use super::records::{Records, has_ended};
 use super::task::Task;
 use super::trouble::Trouble;
-use baton_core::types::Name;
+use baton_core::types::{Ino, Name};
 use baton_fs_mount::tree::unique_part_name;
 use baton_proto::v1::{JobRecord, JobState};
 use std::io;
@@ -112,8 +112,7 @@ impl Attempt<'_> {
         let caller = inside.as_caller(&task.caller);
         let output = Output::of(&task, self.number, self.records, &caller)?;
         if record.state() == JobState::Publishing {
-            // The earlier attempt may have published the result already.
-            return output.publish(&self.part).map(drop);
+            return output.publish(&self.part, (record.inode != 0).then_some(Ino(record.inode)));
         }
         if let Ok(part) = Name::new(&before.part) {
             output.clear(&part)?;
@@ -121,11 +120,11 @@ impl Attempt<'_> {
         let all = bytes_of(&task, &caller);
         let note = |done| self.go_on(done, all);
         output.fill(&self.part, (&task, &caller), &self.host.scratch, &Beat::new(&note))?;
-        if !self.note(|record| record.state = JobState::Publishing.into())? {
+        let result = output.find(&self.part)?;
+        if !self.note(|record| (record.state, record.inode) = (JobState::Publishing.into(), result.0))? {
             return output.clear(&self.part);
         }
-        let is_published = output.publish(&self.part)?;
-        is_published.then_some(()).ok_or(Trouble::Fails("the hidden part of its result was removed meanwhile".into()))
+        output.publish(&self.part, Some(result))
     }
 
     /// Notes the progress. Fails if the job is not wanted any more, or if another node has it.

@@ -17,6 +17,10 @@ use std::path::Path;
 
 const BUFFER: usize = 256 << 10;
 
+fn removed() -> Trouble {
+    Trouble::Fails("its result was removed or replaced meanwhile".into())
+}
+
 pub(super) struct Output<'t> {
     /// The tree with the permissions of the user for whom the result is written.
     tree: &'t Tree,
@@ -92,12 +96,24 @@ impl<'t> Output<'t> {
         })
     }
 
-    /// Gives the complete result its name. Returns `false` if the hidden name is gone.
-    pub(super) fn publish(&self, part: &Name) -> Result<bool, Trouble> {
+    /// Returns the file with this name in the result's folder.
+    pub(super) fn find(&self, name: &Name) -> Result<Ino, Trouble> {
+        match self.tree.look_in(self.folder, name) {
+            Ok(found) => Ok(found.ino),
+            Err(Errno::ENOENT | Errno::ESTALE) => Err(removed()),
+            Err(errno) => Err(cannot("write", &self.path)(errno)),
+        }
+    }
+
+    /// Gives the complete result its name, unless another attempt has done that. Older builds record no `inode`.
+    pub(super) fn publish(&self, part: &Name, inode: Option<Ino>) -> Result<(), Trouble> {
         match self.tree.rename((self.folder, part), (self.folder, &self.name), RenameHow::Replace) {
-            Ok(()) => Ok(true),
-            Err(Errno::ENOENT) => Ok(false),
-            // The session may be lost. The part has to stay, or the next attempt would take it for published.
+            Ok(()) => Ok(()),
+            Err(Errno::ENOENT) => {
+                let published = self.find(&self.name)?;
+                inode.is_none_or(|inode| inode == published).ok_or_else(removed)
+            }
+            // The session may be lost, and the next attempt needs the part.
             Err(errno @ (Errno::EIO | Errno::ETIMEDOUT)) => Err(cannot("write", &self.path)(errno)),
             Err(errno) => {
                 self.clear(part)?;

@@ -1,9 +1,11 @@
 //! Computation next to the data: requirements D4 to D6, and jobs whose nodes are lost.
 
+use baton_proto::v1::{Job, JobFunction, JobRecord, JobState};
 use baton_tests::harness::{
     Cluster, Place, catch, copy_program, eventually, eventually_ok, folder, is_root, number_from_env, secret_of, sh,
     sized, without_late_replicas,
 };
+use prost::Message;
 use serde_json::Value;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -333,4 +335,31 @@ fn a_job_fails_if_its_hidden_result_is_removed() {
     });
     place.fails(&format!("baton job wait {number}"), 1, "its result was removed");
     assert_eq!(place.sh("baton cat $T/sorted"), "old\n");
+}
+
+/// The records are those of a node that has died while it published the result. The hidden name is gone in both cases.
+#[test]
+fn a_job_that_is_taken_over_is_done_only_if_its_result_has_its_name() {
+    if !is_root() {
+        return eprintln!("only root can write the record of a job");
+    }
+    let cluster = Cluster::start();
+    let place = place(&cluster, "taken");
+    place.sh("echo 3 | baton put - $T/sum; baton compute add 1 2 --background");
+    let sum: Value = serde_json::from_str(&place.sh("baton stat --json $T/sum")).unwrap();
+    let job = Job {
+        function: JobFunction::Sum.into(),
+        caller: Some(Default::default()),
+        text: "1 2".into(),
+        output: "/taken/sum".into(),
+        ..Job::default()
+    };
+    for (number, inode) in [(98, sum["inode"].as_u64().unwrap()), (99, u64::MAX)] {
+        let (job, state) = (Some(job.clone()), JobState::Publishing.into());
+        let record = JobRecord { job, state, attempt: 1, part: ".gone.part".into(), inode, ..JobRecord::default() };
+        std::fs::write(place.here.join("record"), record.encode_to_vec()).unwrap();
+        place.sh(&format!("baton put - /.baton-jobs/{number} < record"));
+    }
+    place.sh("baton job wait 98");
+    place.fails("baton job wait 99", 1, "its result was removed");
 }
