@@ -45,6 +45,11 @@ impl Leader {
         self.routes.insert(session, node);
     }
 
+    /// Notes that the session's commands come from a mount of this node.
+    pub(in crate::node) fn comes_directly(&mut self, session: SessionId) {
+        self.routes.remove(&session);
+    }
+
     /// Returns the node through which a session's commands come, if that is not this one.
     pub(in crate::node) fn route(&self, session: SessionId) -> Option<NodeId> {
         self.routes.get(&session).copied()

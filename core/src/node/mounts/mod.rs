@@ -138,9 +138,9 @@ impl Mounts {
         *travelling = number.max(*travelling);
     }
 
-    /// Sends a reply to the session's mount. Returns whether the mount is connected here.
-    pub(super) fn reply(&mut self, session: SessionId, number: u64, reply: &Reply, out: &mut Outbox) -> bool {
-        let Some(conn) = self.connected.get(&session).copied() else { return false };
+    /// Sends a reply to the session's mount, if that is connected here.
+    pub(super) fn reply(&mut self, session: SessionId, number: u64, reply: &Reply, out: &mut Outbox) {
+        let Some(conn) = self.connected.get(&session).copied() else { return };
         if self.travelling.get(&session).is_some_and(|last| *last <= number) {
             self.travelling.remove(&session);
         }
@@ -148,16 +148,13 @@ impl Mounts {
             *answered = number.max(*answered);
         }
         out.reply(conn, number, reply.clone());
-        true
     }
 
-    /// Tells a session's mount to resend everything that is unanswered. Returns whether the mount is connected here.
-    pub(super) fn again(&mut self, session: SessionId, out: &mut Outbox) -> bool {
-        let conn = self.connected.get(&session).copied();
-        if let Some(conn) = conn {
+    /// Tells a session's mount to resend everything that is unanswered, if that mount is connected here.
+    pub(super) fn again(&mut self, session: SessionId, out: &mut Outbox) {
+        if let Some(conn) = self.connected.get(&session).copied() {
             self.again_at(conn, out);
         }
-        conn.is_some()
     }
 
     pub(super) fn again_at(&mut self, conn: Conn, out: &mut Outbox) {

@@ -31,6 +31,9 @@ impl Parts {
             return self.end_session(command.session, here, out);
         }
         if here.is_settled() {
+            if let (Some(leader), Some(command)) = (&mut self.leader, commands.first()) {
+                leader.comes_directly(command.session);
+            }
             commands.into_iter().for_each(|command| self.take_command(command, false, here, out));
         } else if here.leads() {
             self.mounts.again_at(conn, out);
@@ -153,10 +156,11 @@ impl Parts {
         }
     }
 
-    /// Sends the reply to a command back on the path on which the command came.
+    /// Sends the reply to a command on every path that its session is known to use. A connection here may be dead, while
+    /// the mount goes on at another node.
     fn reply(&mut self, session: SessionId, number: u64, reply: Reply, here: &Here, out: &mut Outbox) {
-        if !self.mounts.reply(session, number, &reply, out)
-            && here.leads()
+        self.mounts.reply(session, number, &reply, out);
+        if here.leads()
             && let Some(leader) = &mut self.leader
         {
             leader.reply(session, number, reply, here.mono(), out);
@@ -165,9 +169,8 @@ impl Parts {
 
     /// Has a session's mount resend everything that is unanswered.
     pub(super) fn again(&mut self, session: SessionId, out: &mut Outbox) {
-        if !self.mounts.again(session, out)
-            && let Some(to) = self.leader.as_ref().and_then(|leader| leader.route(session))
-        {
+        self.mounts.again(session, out);
+        if let Some(to) = self.leader.as_ref().and_then(|leader| leader.route(session)) {
             out.send(to, ToPeer::Again(vec![session]));
         }
     }

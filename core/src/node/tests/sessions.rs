@@ -55,10 +55,20 @@ fn a_waiter_whose_session_has_ended_is_not_told_that_it_has_the_lock() {
 }
 
 impl Cluster {
-    /// Has the leader resign, and waits for the next one.
-    fn elects(&mut self) {
-        self.peers.get_mut(&self.leader()).unwrap().inbox.push(Input::StepDown);
-        self.settle();
+    /// Has the leader step down. Returns as soon as a node leads, which is before its first tick.
+    pub(super) fn elect(&mut self) -> NodeId {
+        let old = self.leader();
+        let term = self.machine(old).status().term;
+        self.peers.get_mut(&old).unwrap().inbox.push(Input::StepDown);
+        while !self.peers.values().any(|peer| peer.machine.leads() && peer.machine.status().term > term) {
+            self.pass(TICK_US);
+        }
+        self.leader()
+    }
+
+    /// Has the leader step down, and waits until the next one answers questions.
+    fn replace_leader(&mut self) {
+        self.elect();
         while !self.peers.keys().any(|node| self.reads(*node)) {
             self.pass(TICK_US);
         }
@@ -75,7 +85,7 @@ fn elections_do_not_keep_a_silent_session_alive() {
     cluster.greet(cluster.leader());
     cluster.pass(1_000_000);
     for is_alive in [true, true, true, false] {
-        cluster.elects();
+        cluster.replace_leader();
         cluster.pass(3_000_000);
         assert_eq!(cluster.has_a_session(), is_alive);
     }
@@ -87,7 +97,7 @@ fn almost_expired() -> (Cluster, NodeId) {
     let node = cluster.leader();
     cluster.greet(node);
     cluster.pass(1_000_000);
-    cluster.elects();
+    cluster.replace_leader();
     cluster.pass(8_500_000);
     (cluster, node)
 }
@@ -97,7 +107,7 @@ fn the_next_leader_gives_a_whole_lease_to_a_session_that_came_back() {
     let (mut cluster, node) = almost_expired();
     cluster.mount_says(node, ToNode::Alive);
     cluster.pass(1_200_000);
-    cluster.elects();
+    cluster.replace_leader();
     cluster.pass(9_000_000);
     assert!(cluster.has_a_session());
 }
@@ -106,7 +116,7 @@ fn the_next_leader_gives_a_whole_lease_to_a_session_that_came_back() {
 fn a_new_leader_waits_for_the_report_of_a_session_that_has_almost_expired() {
     let (mut cluster, node) = almost_expired();
     cluster.pass(1_200_000);
-    cluster.elects();
+    cluster.replace_leader();
     cluster.pass(500_000);
     cluster.mount_says(node, ToNode::Alive);
     cluster.pass(9_000_000);
@@ -211,4 +221,20 @@ fn a_command_that_comes_a_thousand_times_at_once_gets_one_reply() {
         let count = |(_, _, m): &(NodeId, Conn, ToMount)| if let ToMount::Replies(all) = m { all.len() } else { 0 };
         assert_eq!(cluster.mounts.iter().map(count).sum::<usize>(), 1, "sent {times} times");
     }
+}
+
+#[test]
+fn a_dead_connection_to_the_leader_swallows_no_repeated_reply() {
+    let (mut cluster, [dead, new]) = (Cluster::formed(), [Conn(1), Conn(2)]);
+    cluster.pass(1_000_000);
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let session = cluster.attach_at(leader, dead);
+    let mkdir = || ToNode::Commands(vec![Cluster::mkdir(session, 1)]);
+    let hello = ToNode::Hello { session: Some(session), client: String::new(), nonce: dead.0, link: 2 };
+    for (node, conn, message) in [(leader, dead, mkdir()), (follower, new, hello), (follower, new, mkdir())] {
+        cluster.told(new);
+        cluster.says_at(node, conn, message);
+        cluster.pass(200_000);
+    }
+    assert!(cluster.told(new).iter().any(|message| matches!(message, ToMount::Replies(_))));
 }

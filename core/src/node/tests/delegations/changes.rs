@@ -4,17 +4,6 @@ use super::*;
 use crate::types::{AccessChange, AccessOrder, Invite, Principal, Rights, Space};
 
 impl Cluster {
-    /// Has the leader step down. Returns as soon as a node leads, which is before its first tick.
-    fn elect(&mut self) -> NodeId {
-        let old = self.leader();
-        let term = self.machine(old).status().term;
-        self.peers.get_mut(&old).unwrap().inbox.push(Input::StepDown);
-        while !self.peers.values().any(|peer| peer.machine.leads() && peer.machine.status().term > term) {
-            self.pass(TICK_US);
-        }
-        self.leader()
-    }
-
     /// Returns whether the leader carries this order out at once.
     fn changes_access(&mut self, change: AccessChange) -> bool {
         let leader = self.leader();
