@@ -9,11 +9,10 @@
 //! new reason to hold a write back belongs into both.
 
 use super::MountMachine;
-use super::call::{Call, CallId, Done, Running, Thread};
+use super::call::{Call, CallId, Done, Thread};
 use super::delegations::{Change, Outcome, Report};
 use super::io::{Durable, Output, SliceFault};
-use super::kernel::{FEW_LEAVING, Keeps};
-use super::layouts::Layouts;
+use super::kernel::FEW_LEAVING;
 use super::read_ahead::room;
 use super::under_way::{JOURNAL, LOADING, RENEWAL};
 use crate::meta::Op;
@@ -207,7 +206,7 @@ impl MountMachine {
         (!waits || self.journal.is_applied()).then_some(Ok(Done::Nothing))
     }
 
-    /// Sends the commands that are due. The copies that the node would recall for a command go back first.
+    /// Sends the commands that are due, and has their slices stored.
     pub(super) fn send_journal(&mut self) {
         let (now, Some(session)) = (self.now, self.session.id()) else { return };
         if self.session.is_up() && self.delegations.renews(!self.journal.is_applied(), now) {
@@ -223,18 +222,8 @@ impl MountMachine {
         }
         self.journal.merges_by(&self.delegations.lease.terms);
         self.journal.flush_if_due(now);
-        while let Some(entry) = self.journal.next(|weight| self.session.commands().has_room(weight)) {
-            let has_given_up = entry.call != JOURNAL && self.calls.get(entry.call).is_none();
-            // Nobody would repeat the release of a lock.
-            if has_given_up && !matches!(entry.op, Op::Unlock(_) | Op::CancelLock(_)) {
-                self.delegations.unpin(&entry.op, now);
-                continue;
-            }
-            if self.session.is_up() {
-                self.with_kernel(|kernel, mount| kernel.give_back_before(&entry.op, mount));
-            }
-            self.journal.sends(&entry, self.session.commands().next_number());
-            self.session.send(entry.call, self.copies.says(), entry.cred, entry.op, now, &mut self.out);
+        if self.session.is_up() {
+            self.send_commands();
         }
         self.journal.upload(
             self.delegations.lease.terms.has_rules,
@@ -242,6 +231,22 @@ impl MountMachine {
             now,
             &mut self.out,
         );
+    }
+
+    /// Numbers and sends commands, each after the copies that the node would recall for it. A command without a number
+    /// has surely not happened, so its call can time out cleanly, or go on in the next session.
+    fn send_commands(&mut self) {
+        while let Some(entry) = self.journal.next(|weight| self.session.commands().has_room(weight)) {
+            let has_given_up = entry.call != JOURNAL && self.calls.get(entry.call).is_none();
+            // Nobody would repeat the release of a lock.
+            if has_given_up && !matches!(entry.op, Op::Unlock(_) | Op::CancelLock(_)) {
+                self.delegations.unpin(&entry.op, self.now);
+                continue;
+            }
+            self.with_kernel(|kernel, mount| kernel.give_back_before(&entry.op, mount));
+            self.journal.sends(&entry, self.session.commands().next_number());
+            self.session.send(entry.call, self.copies.says(), entry.cred, entry.op, self.now, &mut self.out);
+        }
     }
 
     /// Takes the outcome of storing a slice of the journal. On full disks the bytes go through the log and use up its
@@ -286,24 +291,5 @@ impl MountMachine {
 
     pub(super) fn retry_parked(&mut self) {
         std::mem::take(&mut self.calls.parked).into_iter().for_each(|id| self.fetch(id));
-    }
-
-    /// Drops the delegations and the journal of a session that is over. Returns the objects whose changes may be lost,
-    /// and the calls that fail because they come after these changes.
-    pub(super) fn lose_journal(&mut self) -> (Vec<Ino>, Vec<CallId>) {
-        self.session.withdraw_question(RENEWAL);
-        let (unsaved, waited) = self.journal.end();
-        self.read_ahead.layouts = Layouts::default();
-        self.calls.iter_mut().for_each(|running| running.overlay = None);
-        let delegated = self.delegations.end(&unsaved).into_iter().map(|ino| (ino, Keeps::Nothing)).collect();
-        self.with_kernel(|kernel, mount| kernel.let_go(delegated, usize::MAX, mount));
-
-        self.calls.parked.extend(waited);
-        // A rename may wait for something else too, and cannot tell afterwards whether it moves a lost file.
-        let is_later =
-            |id, running: &Running| running.renames() || (self.calls.parked.contains(&id) && !running.only_reads());
-        let failing = self.calls.iter().filter(|(id, running)| !unsaved.is_empty() && is_later(*id, running));
-        let failing = failing.map(|(id, _)| id).collect();
-        (unsaved, failing)
     }
 }

@@ -19,7 +19,7 @@
 //! Fetched data outlives the call that asked for it only under a copy ([`copies`]). Every other answer comes from the
 //! node. A change waits for the log, unless its objects are delegated to this mount ([`delegations`]): then everybody
 //! else waits for the [`journal`]. So every call takes effect at one moment between its start and its end.
-//! [`questions`], [`reads`], [`changes`] and [`returns`] have the ways through the machine.
+//! [`questions`], [`reads`], [`changes`], [`returns`] and [`fence`] have the ways through the machine.
 //!
 //! The machine owns the order of the steps, and no rules. Each part is given what it needs, and returns what should
 //! happen next. A part may use those to its left:
@@ -40,6 +40,7 @@ mod changes;
 mod copies;
 mod date;
 mod delegations;
+mod fence;
 mod handles;
 mod io;
 mod journal;
@@ -77,7 +78,6 @@ use locks::Locks;
 use patience::Hearing;
 use read_ahead::ReadAhead;
 use session::{Session, Welcome};
-use std::collections::BTreeSet;
 use under_way::{Calls, JOURNAL, is_a_programs};
 
 pub struct MountMachine {
@@ -506,47 +506,6 @@ impl MountMachine {
         }
         self.session.send_again(self.now, &mut self.out);
         self.retry_slices(0);
-        self.wake();
-    }
-
-    /// Ends the session and begins a new one. Commands under way may have happened or not, and their programs are told
-    /// so.
-    fn fenced(&mut self) {
-        self.delegations.losses.add_names(self.session.commands().ops().chain(self.journal.unsent()));
-        // No reply will correct the copies of the names that these commands change.
-        for id in self.calls.those(|running| running.command().is_some()) {
-            self.with_kernel(|kernel, mount| kernel.doubt_names(id, mount));
-        }
-        let mut lost = BTreeSet::from_iter(self.session.end());
-        lost.remove(&JOURNAL);
-        let (unsaved, failing) = self.lose_journal();
-        // A request for a lock has no effect beyond its session, so a waiter just repeats it.
-        let waits = |id: &CallId| self.calls.get(*id).is_some_and(|running| running.call.waits_for_others());
-        let waiters = Vec::from_iter(lost.extract_if(.., waits));
-        self.calls.parked.extend(waiters);
-        lost.extend(failing);
-        lost.extend(self.calls.those(Running::needs_its_session));
-        let unlocked = self.locks.lose_all(&self.handles.inos());
-        self.out.push(Output::Fenced { lost: lost.len(), unlocked, unsaved });
-        // Nothing may be written that relied on lost locks either: others may have them by now.
-        lost.extend(self.locks.relying_on_lost(&self.calls));
-        // The locks of closed files are gone too. A late unlock could end a new lock, because the kernel reuses owner
-        // numbers.
-        let unlocks = self.calls.those(|running| matches!(running.call, Call::Unlock { .. }));
-        lost.extend(unlocks.into_iter().filter(|id| !is_a_programs(*id)));
-        for call in lost {
-            self.finish(call, Err(Errno::EIO));
-        }
-        let now = self.now;
-        self.calls.iter_mut().for_each(|running| running.store_anew(now));
-        self.handles.end_session();
-        // The places of calls in the queues for locks ended with the session.
-        for id in self.calls.those(Running::waits_for_grant) {
-            self.session.withdraw_question(id);
-            self.go_on(id, |running| running.restart(now));
-        }
-        self.session.greet(now, &mut self.out);
-        // An unsent release has to stay ahead of its owner's next lock.
         self.wake();
     }
 

@@ -41,8 +41,8 @@ pub(super) fn fenced(lost: usize, unlocked: &[Ino], unsaved: &[Ino]) {
     tracing::error!(
         lost,
         ?unlocked,
-        "the cluster ended this mount's session, as a rule because the mount was silent; operations that were under \
-             way failed with EIO, and locks on these inodes are lost: writing to them fails until they are \
-             closed; a new session begins"
+        "the cluster ended this mount's session, as a rule because the mount was silent; `lost` calls have \
+         failed with EIO, and locks on the `unlocked` inodes are lost: writing to them fails until they are closed; \
+         a new session begins"
     );
 }

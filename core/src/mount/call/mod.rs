@@ -176,6 +176,11 @@ impl Call {
         matches!(self, Call::Lock { wait: true, .. })
     }
 
+    /// Whether the call changes names, attributes or bytes, and is not the kernel's write of a mapped page.
+    pub(super) fn is_explicit_change(&self) -> bool {
+        matches!(self, Call::Do(_) | Call::Create(_) | Call::Write { mapped: false, .. })
+    }
+
     /// Returns the object whose bytes the call changes or locks.
     pub(super) fn relies_on_locks(&self) -> Option<Ino> {
         match self {

@@ -349,10 +349,16 @@ impl Running {
         }
     }
 
-    /// Whether the call can go on only in its session. A slice that it stored may be collected afterwards. If it is
-    /// about to cancel its request for a lock, a new session would take the missing request for a granted one.
+    pub(crate) fn has_stored_slice(&self) -> bool {
+        self.known.iter().any(|got| matches!(got, Got::Stored { .. }))
+    }
+
+    /// Whether the call can go on only in its session. A stored slice ends with the session, and a write cannot begin again
+    /// after one of its commands. If a call is about to cancel its request for a lock, a new session would take the missing
+    /// request for a granted one.
     pub(crate) fn needs_its_session(&self) -> bool {
-        self.known.iter().any(|got| matches!(got, Got::Stored { .. } | Got::Interrupted))
+        let is_partly_written = self.has_stored_slice() && self.known.len() > 1;
+        is_partly_written || self.known.iter().any(|got| matches!(got, Got::Interrupted))
     }
 
     /// Has the slice that is being stored stored anew, under the new session's name.

@@ -141,11 +141,9 @@ impl Session {
     pub(super) fn send(&mut self, call: CallId, said: u64, cred: Cred, op: Op, now: u64, out: &mut Vec<Output>) {
         let Some(session) = self.id else { return };
         let command = self.commands.send(session, call, said, cred, op, now);
-        if self.is_up() {
-            match out.last_mut() {
-                Some(Output::Tell(ToNode::Commands(commands))) => commands.push(command),
-                _ => out.push(Output::Tell(ToNode::Commands(vec![command]))),
-            }
+        match out.last_mut() {
+            Some(Output::Tell(ToNode::Commands(commands))) => commands.push(command),
+            _ => out.push(Output::Tell(ToNode::Commands(vec![command]))),
         }
     }
 

@@ -588,3 +588,21 @@ fn a_lock_that_timed_out_is_released_even_if_a_later_one_was_refused() {
     s.call(closes(1));
     assert_matches!(s.commands()[..], [Op::Unlock(_)]);
 }
+
+/// The lock may have guarded other files than its own. A mapped page goes on, because nobody would write it again.
+#[test]
+fn changes_that_wait_when_a_lock_is_lost_fail_even_if_they_were_not_sent() {
+    let mut s = Script::connected();
+    let handle = s.open();
+    s.lock(LockKind::Flock, 1, handle);
+    s.give(Input::Unlinked);
+    let (at, data) = (WriteAt::Offset(0), Bytes::from(vec![1; 100_000]));
+    let [write, _] = [false, true]
+        .map(|mapped| s.call(Call::Write { ino: Ino(6), at, data: data.clone(), kill_suid: false, mapped }));
+    let unlink = s.unlink();
+    s.call(Call::Ask(GetAttr { ino: Ino(6) }.into()));
+    s.give(Input::Linked);
+    s.out.clear();
+    s.gone(1);
+    assert_eq!(s.outcomes(), [(write, Err(Errno::EIO)), (unlink, Err(Errno::EIO))]);
+}

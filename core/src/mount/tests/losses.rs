@@ -141,3 +141,42 @@ fn a_rename_that_waits_for_another_holder_fails_with_the_lost_writes() {
     s.gone(1);
     assert_eq!(s.outcomes(), [(rename, Err(Errno::EIO))]);
 }
+
+#[test]
+fn only_the_changes_that_were_sent_fail_with_their_session() {
+    let mut s = Script::connected();
+    let sent = s.unlink();
+    s.give(Input::Unlinked);
+    let unsent = s.unlink();
+    s.give(Input::Linked);
+    s.gone(1);
+    assert_eq!(s.outcomes(), [(sent, Err(Errno::EIO))]);
+    s.welcome(2);
+    assert_eq!(s.numbers(), [(1, 0)]);
+    s.done(1);
+    assert_eq!(s.outcomes(), [(unsent, Ok(Done::Answer(Answer::Done)))]);
+}
+
+#[test]
+fn an_unsent_rename_fails_if_a_mapped_page_is_lost_with_the_session() {
+    let mut s = Script::connected();
+    let data = Bytes::from_static(b"page");
+    let page = s.call(Call::Write { ino: FILE, at: WriteAt::Offset(0), data, kill_suid: false, mapped: true });
+    s.give(Input::Unlinked);
+    let (dir, how) = (Ino::ROOT, RenameHow::Replace);
+    let rename = s.call(Call::Do(Rename { dir, name: name("new"), new_dir: dir, new_name: name("good"), how }.into()));
+    s.give(Input::Linked);
+    s.gone(1);
+    assert_eq!(s.outcomes(), [(page, Err(Errno::EIO)), (rename, Err(Errno::EIO))]);
+}
+
+#[test]
+fn a_write_that_is_storing_its_slice_fails_with_the_lost_changes_of_another_file() {
+    let mut s = Script::with_a_new_file();
+    assert!(s.writes_ahead());
+    let data = Bytes::from(vec![1; 100_000]);
+    let write = s.call(Call::Write { ino: Ino(7), at: WriteAt::End, data, kill_suid: false, mapped: false });
+    assert!(s.out.iter().any(|output| matches!(output, Output::Put { call, .. } if *call == write)));
+    s.gone(1);
+    assert_eq!(s.outcomes(), [(write, Err(Errno::EIO))]);
+}

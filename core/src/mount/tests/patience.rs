@@ -145,3 +145,15 @@ fn a_mount_with_a_copy_of_the_root_asks_the_cluster_whether_it_answers() {
     s.wait(250_000);
     assert_eq!(s.asked().len(), 1);
 }
+
+#[test]
+fn a_change_that_timed_out_without_a_node_is_never_sent() {
+    let mut s = Script::soft();
+    s.give(Input::Unlinked);
+    let call = s.unlink();
+    s.wait(LASTS);
+    assert_eq!(s.outcomes(), [(call, Err(Errno::ETIMEDOUT))]);
+    s.give(Input::Linked);
+    s.welcome(1);
+    assert_eq!(s.numbers(), []);
+}

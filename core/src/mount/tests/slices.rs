@@ -144,6 +144,25 @@ fn a_stored_slice_of_a_session_that_ended_is_not_used() {
     assert_eq!(s.outcomes(), [(call, Err(Errno::EIO))]);
 }
 
+#[test]
+fn a_write_that_was_not_sent_stores_its_slice_again_in_the_next_session() {
+    let mut s = Script::connected();
+    s.give(Input::Unlinked);
+    let data = Bytes::from(vec![1; 100_000]);
+    let call = s.call(Call::Write { ino: Ino(5), at: WriteAt::Offset(0), data, kill_suid: false, mapped: true });
+    let [old, new] = [1, 2].map(|number| SliceId { session: SessionId(number), number });
+    s.give(Input::Put { call, id: old, outcome: Ok(vec![NodeId(1)]) });
+    s.give(Input::Linked);
+    s.gone(1);
+    assert_eq!(s.outcomes(), []);
+    s.welcome(2);
+    assert_matches!(std::mem::take(&mut s.out)[..], [.., Output::Put { id, .. }] if id == new);
+    s.give(Input::Put { call, id: new, outcome: Ok(vec![NodeId(1)]) });
+    let told = s.told();
+    let [ToNode::Commands(commands)] = &told[..] else { panic!("{told:?}") };
+    assert_matches!(&commands[0].op, Op::Write(Write { data: WriteData::Slice(slice), .. }) if slice.id == new);
+}
+
 /// Found by reading: the outcome of the first put was taken for that of the second one.
 #[test]
 fn the_outcome_of_a_slice_that_was_given_up_is_not_taken_for_anothers() {

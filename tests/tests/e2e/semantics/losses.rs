@@ -335,6 +335,30 @@ fn a_holder_that_is_cut_off_for_two_seconds_loses_nothing() {
     assert!(["first", "second", "third"].into_iter().any(loses_nothing));
 }
 
+/// A laptop is offline for longer than its session lasts.
+#[test]
+fn writes_that_begin_while_the_mount_is_cut_off_go_on_in_its_next_session() {
+    go_first();
+    let Some(net) = Net::start(4) else { return };
+    net.enter();
+    let cluster = Cluster::start_on(&net, &[(); 3].map(|()| folder("node")), &[]);
+    let mut a = Mount::start_at(&net, 3, &cluster.addresses());
+    let mut file = File::create(a.path("file")).unwrap();
+    file.write_all(b"online, ").and_then(|()| file.sync_all()).unwrap();
+    let writer = net.unplug_while(3, || {
+        eventually("the session is over", PATIENCE, || {
+            cluster.status(cluster.leader()).mounts.is_empty().then_some(())
+        });
+        let writer = std::thread::spawn(move || file.write_all(b"offline").and_then(|()| file.sync_all()));
+        eventually("the write waits", PATIENCE, || {
+            a.process().said().contains("a node that can be reached").then_some(())
+        });
+        writer
+    });
+    writer.join().unwrap().unwrap();
+    assert_eq!(fs::read_to_string(cluster.mount().path("file")).unwrap(), "online, offline");
+}
+
 /// Another program leaves a part of the reserve, or takes every block.
 #[test]
 fn disks_that_are_suddenly_full_lose_no_accepted_write() {
