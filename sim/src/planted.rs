@@ -111,13 +111,15 @@ pub enum Planted {
     PutOffNoticeLost,
     /// A command with joint writes lacks the last of them.
     JointWriteLost,
+    /// An `fsync` after a loss succeeds.
+    LossUnreported,
     /// A kernel keeps the pages of files that programs have changed through mappings. This needs `--mappings`.
     MappedPagesKept,
 }
 
 impl Planted {
     /// The mistakes that need a plan with mounts that work ahead.
-    pub const AHEAD: [Planted; 17] = [
+    pub const AHEAD: [Planted; 18] = [
         Planted::ReturnOvertakes,
         Planted::ReaderIgnoresHolder,
         Planted::LeaderForgetsHolders,
@@ -135,5 +137,6 @@ impl Planted {
         Planted::LentToHolderUnrecalled,
         Planted::PutOffNoticeLost,
         Planted::JointWriteLost,
+        Planted::LossUnreported,
     ];
 }

@@ -90,6 +90,7 @@ impl World {
             Event::Groups(mount, incarnation, call) => {
                 mounts[mount].give(scene, incarnation, Input::Groups { call, groups: Some(vec![100, 200]) })
             }
+            Event::Signal(mount, incarnation, call) => mounts[mount].signal(scene, incarnation, call),
             Event::Process(mount, incarnation, process) => mounts[mount].process(scene, incarnation, process),
             Event::Forget(mount, incarnation, what) => mounts[mount].forget(scene, incarnation, what),
             Event::ForgetPages(mount, incarnation) => mounts[mount].forget_pages(scene, incarnation),
@@ -120,6 +121,7 @@ impl World {
             | Event::PutDone(mount, _, _, _, _)
             | Event::GetDone(mount, _, _, _)
             | Event::Groups(mount, _, _)
+            | Event::Signal(mount, _, _)
             | Event::ForgetPages(mount, _)
             | Event::Forget(mount, _, _) => self.mounts[*mount].frozen_until(),
             _ => 0,

@@ -154,6 +154,14 @@ pub enum Act {
     Fenced,
 }
 
+impl Act {
+    pub(crate) fn only_reads(&self) -> bool {
+        let finds = matches!(self, Act::Lookup { .. } | Act::Owner { .. } | Act::List { .. });
+        let reads_xattrs = matches!(self, Act::GetXattr { .. } | Act::ListXattr { .. });
+        finds || reads_xattrs || matches!(self, Act::Read { .. } | Act::Stat { .. } | Act::Mode { .. })
+    }
+}
+
 /// The result of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Saw {

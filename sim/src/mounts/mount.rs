@@ -9,7 +9,7 @@ use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
 use baton_core::meta::Op;
 use baton_core::mount::{Call, CallId, Forget, Input, Output, Valid};
-use baton_core::session::ToMount;
+use baton_core::session::{ToMount, ToNode};
 use baton_core::types::SessionId;
 
 const TICK_US: u64 = 50_000;
@@ -120,6 +120,14 @@ impl Mount {
         }
     }
 
+    /// Tells the machine that a signal has reached the program of this call.
+    pub(crate) fn signal(&mut self, scene: &mut Scene, incarnation: Incarnation, call: CallId) {
+        if self.is_still(incarnation) && self.computer.signal(call) {
+            scene.count("wait for a lock interrupted");
+            self.step(scene, Input::Interrupt { call });
+        }
+    }
+
     /// Executes an operator's command.
     pub(crate) fn order(&mut self, scene: &mut Scene, op: Op) {
         let call = self.computer.order(scene, op);
@@ -173,6 +181,7 @@ impl Mount {
         for output in outputs {
             self.carry_out(scene, session, output);
         }
+        self.computer.step_ends();
         if let Some(new) = self.session().filter(|now| Some(*now) != session) {
             self.computer.joined(scene, new);
         }
@@ -210,7 +219,12 @@ impl Mount {
                 scene.after(delay, Event::Forget(mount, incarnation, what));
             }
             Output::ForgetAtOnce(ino) => self.computer.forget_at_once(scene, ino),
-            Output::Tell(message) => self.shell.send(scene, message),
+            Output::Tell(message) => {
+                if matches!(message, ToNode::Commands(_)) {
+                    self.computer.sent_commands();
+                }
+                self.shell.send(scene, message);
+            }
             Output::Put { call, id, data, file } => {
                 let delay = scene.rng.delay(scene.net.delay_us + 500);
                 scene.after(delay, Event::PutArrives(mount, incarnation, call, id, data, file));
@@ -226,11 +240,14 @@ impl Mount {
             }
             Output::Slow(slow) if slow.gives_up => scene.count("call timed out"),
             Output::Slow(_) => scene.count("slow call"),
-            Output::LocksBroken { .. } => scene.count("told of broken locks"),
-            Output::PagesLost { .. } => self.computer.lost_pages(),
+            Output::LocksBroken { .. } => {
+                self.computer.locks_broken();
+                scene.count("told of broken locks");
+            }
+            Output::PagesLost { .. } => scene.count("mapped page lost"),
             Output::Ahead(call) => self.computer.worked_ahead(scene, session.unwrap_or_default(), call),
             Output::Fenced { lost, unsaved, .. } => {
-                self.computer.fenced(scene, unsaved);
+                self.computer.fenced(scene, session.unwrap_or_default(), &unsaved);
                 scene.count("fenced");
                 scene.note(|| format!("mount {mount} was fenced and lost {lost} calls"));
             }

@@ -136,6 +136,12 @@ impl Process {
         self.open.iter().any(|held| held.write && held.ino == ino) || self.act_under_way().is_some_and(opens)
     }
 
+    /// Whether the process has the directory open that all programs lock, or is opening it.
+    pub(crate) fn may_have_lockable_open(&self) -> bool {
+        self.lock_file.is_some()
+            || matches!(self.act_under_way(), Some(Act::Open { ino, .. }) if Some(*ino) == self.lockable)
+    }
+
     pub(crate) fn has_dirty_page_of(&self, file: Ino) -> bool {
         self.stores == Some(Store::Dirty)
             && matches!(self.act_under_way(), Some(Act::Write { ino, .. }) if *ino == file)

@@ -65,6 +65,8 @@ pub(crate) enum Event {
     GetArrives(usize, Incarnation, CallId, Vec<SlicePart>),
     GetDone(usize, Incarnation, CallId, Result<Vec<Bytes>, SliceFault>),
     Groups(usize, Incarnation, CallId),
+    /// A signal reaches the process that has made this call.
+    Signal(usize, Incarnation, CallId),
     /// A process makes its next call.
     Process(usize, Incarnation, usize),
     /// A mount's kernel forgets something, if it can.

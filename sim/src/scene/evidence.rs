@@ -7,7 +7,7 @@ use baton_core::meta::Answer;
 use baton_core::meta::changes::{Applied, Change};
 use baton_core::session::Reply;
 use baton_core::types::{GuestId, Ino, SessionId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
 pub(crate) struct Evidence {
@@ -25,6 +25,8 @@ pub(crate) struct Evidence {
     pub(crate) first_home: Option<Ino>,
     /// For each order to break locks, whether it was applied.
     orders: Vec<bool>,
+    /// The sessions whose locks an order has broken.
+    broken: BTreeSet<SessionId>,
     /// The entries that removed guests.
     removed: BTreeMap<GuestId, u64>,
     /// The changes of each entry, as the first node reported them.
@@ -49,8 +51,8 @@ impl Evidence {
         self.removed.contains_key(&guest)
     }
 
-    pub(crate) fn were_locks_broken(&self) -> bool {
-        self.orders.contains(&true)
+    pub(crate) fn were_locks_broken(&self, session: SessionId) -> bool {
+        self.broken.contains(&session)
     }
 
     /// Records that the locks that an order broke end now, although their programs do not know it. Only the first
@@ -66,6 +68,7 @@ impl Evidence {
             return Ok(false);
         }
         for lock in locks {
+            self.broken.insert(lock.by.session);
             self.locks_lost(now, lock.by.owner / 2, Act::LocksLost);
         }
         Ok(!locks.is_empty())

@@ -39,6 +39,11 @@ impl Journal {
         self.commands.values().sum::<usize>() >= changes
     }
 
+    /// Returns the records of the changes that were lost.
+    pub(crate) fn lost(&self) -> &[usize] {
+        self.loss().map_or(&[], |(applied, _)| &self.changes[applied..])
+    }
+
     /// If the session has lost changes, returns the number of the applied ones, and the end of its last lease.
     fn loss(&self) -> Option<(usize, u64)> {
         let (ended, last) = self.end?;
@@ -89,7 +94,7 @@ impl Journals {
         let (mut void, mut count) = (BTreeSet::new(), 0);
         for (session, journal) in &self.0 {
             let Some((applied, over)) = journal.loss() else { continue };
-            let lost = &journal.changes[applied..];
+            let lost = journal.lost();
             let first = &history.records[lost[0]];
             if applied < journal.synced {
                 return Err(format!("session {session} has lost a change that was synced: {first}"));
@@ -115,9 +120,7 @@ impl Journals {
 
 fn only_looks(record: &Record) -> bool {
     match record.act {
-        Act::Lookup { .. } | Act::List { .. } | Act::Read { .. } | Act::Stat { .. } => true,
-        Act::GetXattr { .. } | Act::ListXattr { .. } | Act::Mode { .. } | Act::Owner { .. } => true,
         Act::Lock { .. } => false,
-        _ => matches!(record.saw, Saw::Failed(_)),
+        _ => record.act.only_reads() || matches!(record.saw, Saw::Failed(_)),
     }
 }

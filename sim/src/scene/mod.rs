@@ -14,6 +14,7 @@ mod trace;
 mod weight;
 
 pub(crate) use event::{Blackout, Event, Fault, Incarnation, Late, PutId};
+pub(crate) use evidence::Evidence;
 pub(crate) use network::Address;
 
 use crate::plan::Plan;
@@ -21,7 +22,6 @@ use crate::rng::Rng;
 use crate::stats::Stats;
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::{GuestId, Ino};
-use evidence::Evidence;
 use future::Future;
 use network::Network;
 use std::collections::BTreeMap;

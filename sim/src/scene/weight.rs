@@ -35,6 +35,7 @@ pub(super) fn weigh(event: &Event) -> (u64, u64) {
         Event::GetArrives(m, _, call, _) => (19 + (call.0 << 8), *m as u64),
         Event::GetDone(m, _, call, _) => (20 + (call.0 << 8), *m as u64),
         Event::Groups(m, _, call) => (21 + (call.0 << 8), *m as u64),
+        Event::Signal(m, _, call) => (41 + (call.0 << 8), *m as u64),
         Event::Process(m, _, p) => (22 + ((*p as u64) << 8), *m as u64),
         Event::Fault(_) => (23, 0),
         Event::Forget(m, ..) => (24, *m as u64),

@@ -2,6 +2,7 @@
 //!
 //! Only the mount steps the machine. So a function here returns the machine's next input, if there is one.
 
+mod errors;
 mod mappings;
 mod notices;
 
@@ -13,11 +14,12 @@ use crate::kernel::{Kernel, Outcome, PageRead, PageReply};
 use crate::names::{LOG, home_of};
 use crate::planted::Planted;
 use crate::programs::{Held, Loop, Pending, Process, as_fcntl, call_of, is_for_anyone, look_at, saw};
-use crate::scene::{Event, Fault, Scene};
+use crate::scene::{Event, Evidence, Fault, Scene};
 use baton_core::meta::ops::GetAttr;
 use baton_core::meta::{Answer, Op};
 use baton_core::mount::{Call, CallId, Done, Handle, Input, Thread, Valid};
 use baton_core::types::{Cred, Errno, Ino, Kind, SessionId};
+use errors::{Causes, Errors};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time in which a mount that was frozen notices that its lease has expired, and makes its kernel forget pages.
@@ -34,11 +36,9 @@ pub(super) struct Computer {
     /// Calls by an operator, for which no process waits.
     orders: BTreeSet<CallId>,
     next_call: u64,
-    fenced_at: u64,
     /// How often the mount was fenced. Files that it opened before may be gone.
     fenced: u64,
-    /// Whether the mount has reported that changes were lost.
-    has_lost: bool,
+    errors: Errors,
     /// The calls of `fsync`, each with its session and the number of changes that it covers.
     syncs: BTreeMap<CallId, (SessionId, usize)>,
     /// The process that removes a name which another mount has just made.
@@ -57,9 +57,8 @@ impl Computer {
             calls: BTreeMap::new(),
             orders: BTreeSet::new(),
             next_call: 0,
-            fenced_at: u64::MAX,
             fenced: 0,
-            has_lost: false,
+            errors: Errors::default(),
             syncs: BTreeMap::new(),
             remover: None,
             late_write: None,
@@ -70,7 +69,7 @@ impl Computer {
     pub(super) fn start(&mut self, scene: &mut Scene, shell: &Shell) {
         self.kernel = Kernel::default();
         self.processes.clear();
-        self.has_lost = false;
+        self.errors = Errors::default();
         if scene.plan.rivals {
             self.loops =
                 (0..scene.plan.processes).map(|at| Loop::new(&mut scene.rng, (self.mount, at) == (0, 0))).collect();
@@ -121,20 +120,37 @@ impl Computer {
         scene.evidence.journals.of(session).clients.extend(self.processes.iter().map(|process| process.client));
     }
 
-    /// Notes that a mapped page could not be written.
-    pub(super) fn lost_pages(&mut self) {
-        self.has_lost = true;
+    pub(super) fn sent_commands(&mut self) {
+        self.errors.commands_sent(CallId(self.next_call));
+    }
+
+    pub(super) fn locks_broken(&mut self) {
+        self.errors.locks_broken();
+    }
+
+    /// Notes that a signal reaches the program that has made this call. Returns whether the call is still under way.
+    pub(super) fn signal(&mut self, call: CallId) -> bool {
+        let waits = self.calls.contains_key(&call);
+        if waits {
+            self.errors.interrupted(call);
+        }
+        waits
     }
 
     /// Notes that the mount's session ended with all its locks.
-    pub(super) fn fenced(&mut self, scene: &mut Scene, unsaved: Vec<Ino>) {
-        self.has_lost |= !unsaved.is_empty();
+    pub(super) fn fenced(&mut self, scene: &mut Scene, session: SessionId, unsaved: &[Ino]) {
+        let Evidence { journals, history, .. } = &mut scene.evidence;
+        let lost = journals.of(session).lost().iter().map(|entry| &history.records[*entry].act);
+        self.errors.fenced(unsaved, lost, CallId(self.next_call));
         for process in &mut self.processes {
             process.lose_locks();
             scene.evidence.locks_lost(scene.now, process.client, Act::Fenced);
         }
         self.fenced += 1;
-        self.fenced_at = scene.now;
+    }
+
+    pub(super) fn step_ends(&mut self) {
+        self.errors.step_ends();
     }
 }
 
@@ -200,6 +216,11 @@ impl Computer {
         if let (Act::Sync { .. }, Some(session)) = (&act, shell.session()) {
             self.syncs.insert(CallId(self.next_call + 1), (session, scene.evidence.journals.of(session).changes.len()));
         }
+        if matches!(act, Act::Lock { wait: true, .. }) && scene.rng.one_in(8) {
+            let longest = if scene.rng.one_in(2) { 5_000 } else { 15_000_000 };
+            let delay = scene.rng.range(1, longest);
+            scene.after(delay, Event::Signal(self.mount, shell.incarnation(), CallId(self.next_call + 1)));
+        }
         Some(self.make_call(scene, at, act, held))
     }
 
@@ -259,8 +280,14 @@ impl Computer {
         };
         let process = &mut self.processes[at];
         let call = call_of(&act, process.handle_for(&act, held), process);
-        let skips = matches!(act, Act::Sync { .. }) && scene.plan.planted == Some(Planted::SyncDoesNotWait);
-        let call = if skips { Call::Close(Handle(0)) } else { call };
+        let call = match (scene.plan.planted, call) {
+            (Some(Planted::SyncDoesNotWait), Call::Sync { .. }) => Call::Close(Handle(0)),
+            // No such object has lost anything.
+            (Some(Planted::LossUnreported), Call::Sync { .. }) => Call::Sync { ino: Ino(u64::MAX) },
+            (_, call) => call,
+        };
+        let is_open = self.processes.iter().any(Process::may_have_lockable_open);
+        self.errors.begins(at, &act, is_open);
         let mistaken = self.mount == 0 && scene.plan.planted == Some(Planted::LockKindMistaken);
         self.begin(scene, at, act, held, cred, if mistaken { as_fcntl(call) } else { call })
     }
@@ -370,6 +397,9 @@ impl Computer {
                 && self.processes[at].stores.take().is_some()
             {
                 self.kernel.pages.written_back(ino, offset, outcome.is_ok());
+                if outcome.is_err() {
+                    self.errors.lost_page(ino);
+                }
             }
             if let Some(read) = self.processes[at].reads.take() {
                 outcome = match self.kernel.page_reply(read, since, outcome, valid) {
@@ -399,27 +429,12 @@ impl Computer {
         {
             scene.fail(format!("an fsync on mount {mount} has returned before its changes were sent"));
         }
-        let may_report_loss = self.has_lost
-            && matches!(
-                act,
-                Act::Write { .. }
-                    | Act::Create { .. }
-                    | Act::Mkdir { .. }
-                    | Act::Copy { .. }
-                    | Act::CopyWithin { .. }
-                    | Act::Sync { .. }
-                    | Act::Link { .. }
-                    | Act::Rename { .. }
-            );
-        // After locks were lost, EIO is allowed until all processes have closed the locked file.
-        let may_have_lost_locks =
-            matches!(act, Act::Lock { .. }) && (self.fenced > 0 || scene.evidence.were_locks_broken());
-        if let Err(Errno::EIO) = outcome
-            && self.fenced_at != scene.now
-            && !may_have_lost_locks
-            && !may_report_loss
-        {
-            scene.fail(format!("{act:?} on mount {mount} failed with EIO, and nothing had cut it off"));
+        let causes = Causes {
+            were_locks_broken: shell.session().is_some_and(|session| scene.evidence.were_locks_broken(session)),
+            may_time_out: shell.may_have_given_up(scene.evidence.history.records[entry].began, scene.now),
+        };
+        if let Err(why) = self.errors.check((at, call, &act), &outcome, causes) {
+            scene.fail(format!("{act:?} on mount {mount} ended with {:?}, but {why}", outcome.as_ref().map(drop)));
         }
         if let (Err(errno @ (Errno::ENOENT | Errno::ESTALE)), Some(held)) = (&outcome, held)
             && held.is_sure(self.fenced)
@@ -444,7 +459,8 @@ impl Computer {
         let (process, began) = (&mut self.processes[at], scene.evidence.history.records[entry].began);
         // A call that times out at once has sent nothing. Too many unknown outcomes keep the checkers from deciding.
         let is_unsent = outcome == Err(Errno::ETIMEDOUT) && began == scene.now && !matches!(act, Act::Lock { .. });
-        let is_old = valid == Some(Valid::default()) && shell.may_have_given_up(began, scene.now);
+        let is_old =
+            valid.is_some_and(|valid| valid.entry == 0 && valid.attr == 0) && shell.may_have_given_up(began, scene.now);
         let shows_nothing = is_unsent && !process.audits() || is_old && finds_directory(act, &outcome);
         let saw = if shows_nothing { Saw::Failed(Errno::ETIMEDOUT) } else { saw(act, &outcome) };
         if let Ok(Done::Written { attr, .. }) = &outcome
