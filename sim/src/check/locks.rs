@@ -52,7 +52,7 @@ impl Locks {
         let is_over = |(client, lock): &(u64, LockId)| *client == record.client && ends(*lock);
         let over: Vec<(u64, LockId)> = self.now.keys().filter(|key| is_over(key)).copied().collect();
         let taken = over.into_iter().filter_map(|key| Some((key, self.now.remove(&key)?)));
-        let ended = |held: Held| Held { to: if surely { record.began } else { held.from }, ..held };
+        let ended = |held: Held| Held { to: if surely { held.to.min(record.began) } else { held.from }, ..held };
         taken.map(|((client, lock), held)| (client, lock, ended(held))).collect()
     }
 
@@ -73,6 +73,13 @@ impl Locks {
     fn learn(&mut self, record: &Record) {
         let surely = record.saw != Saw::Nothing;
         match &record.act {
+            // The signal may have come before or after the release of the old `flock`.
+            Act::Lock { lock, .. } if lock.kind == LockKind::Flock && record.saw == Saw::Failed(Errno::EINTR) => {
+                self.answered(record);
+                if let Some(old) = self.now.get_mut(&(record.client, *lock)) {
+                    old.to = old.to.min(record.began);
+                }
+            }
             Act::Lock { lock, exclusive, .. } => {
                 self.answered(record);
                 // A refused request changes nothing, except that an `flock` first releases the old one.
@@ -215,6 +222,20 @@ mod tests {
         assert!(check(&history).is_err());
         call(&mut history, 1, 40, 40, Act::LocksLost, Saw::Done);
         assert_eq!(check(&history), Ok(()));
+    }
+
+    /// Seed 11139 with `--ahead --copies`.
+    #[test]
+    fn an_interrupted_conversion_may_keep_the_old_flock_until_it_is_unlocked() {
+        let flock = LockId { kind: LockKind::Flock, range: 0 };
+        let mut history = History::default();
+        call(&mut history, 1, 0, 10, lock(flock, true), Saw::Done);
+        call(&mut history, 1, 20, 30, lock(flock, false), Saw::Failed(Errno::EINTR));
+        call(&mut history, 2, 40, 45, lock(flock, false), Saw::Failed(Errno::EAGAIN));
+        call(&mut history, 1, 50, 55, Act::Unlock { lock: flock }, Saw::Done);
+        assert_eq!(check(&history), Ok(()));
+        call(&mut history, 2, 60, 65, lock(flock, false), Saw::Failed(Errno::EAGAIN));
+        assert!(check(&history).is_err());
     }
 
     /// Seeds 21498 and 23851 with `--ahead --copies`.

@@ -6,7 +6,7 @@ use crate::names::LOG;
 use baton_core::meta::Answer;
 use baton_core::meta::locks::LockKind;
 use baton_core::mount::{Done, Handle, Pages, Valid};
-use baton_core::types::{Ino, Kind};
+use baton_core::types::{Errno, Ino, Kind};
 use std::collections::VecDeque;
 
 const KNOWN_MAX: usize = 8;
@@ -209,8 +209,8 @@ impl Process {
             (Act::Lock { lock, .. }, Saw::Done) if !self.locked.contains(lock) => self.locked.push(*lock),
             // The process has lost its locks, so it must close the directory before it can lock it again.
             (Act::Lock { .. }, Saw::Nothing) => self.script.extend([Act::Flush]),
-            // A refused `flock` releases the old one.
-            (Act::Lock { lock, .. }, Saw::Failed(_)) if lock.kind == LockKind::Flock => {
+            // A refused `flock` releases the old one. An interrupted one may not have come that far.
+            (Act::Lock { lock, .. }, Saw::Failed(why)) if lock.kind == LockKind::Flock && *why != Errno::EINTR => {
                 self.locked.retain(|locked| locked != lock);
             }
             // If the outcome is unknown, the lock stays in the list and is released again in the calm.
