@@ -23,14 +23,13 @@ impl MountMachine {
         }
         let mut sent = BTreeSet::from_iter(self.session.end());
         sent.remove(&JOURNAL);
-        let (unsaved, after_losses) = self.lose_journal();
+        let unsaved = self.lose_journal();
+        let unlocked = self.locks.lose_all(&self.handles.inos());
         // A request for a lock has no effect beyond its session, so a waiter just repeats it.
         let waits = |id: &CallId| self.calls.get(*id).is_some_and(|running| running.call.waits_for_others());
         let waiters = Vec::from_iter(sent.extract_if(.., waits));
+        let failing = self.failing_calls(sent, &unsaved, &unlocked);
         self.calls.parked.extend(waiters);
-        let unlocked = self.locks.lose_all(&self.handles.inos());
-        let mut failing = BTreeSet::from_iter(sent.into_iter().chain(after_losses));
-        self.add_failing(&mut failing, !unsaved.is_empty() || !unlocked.is_empty());
         let lost = failing.iter().filter(|id| is_a_programs(**id) && self.calls.get(**id).is_some()).count();
         self.out.push(Output::Fenced { lost, unlocked, unsaved });
         for call in failing {
@@ -49,12 +48,20 @@ impl MountMachine {
         self.wake();
     }
 
-    /// Adds the other calls that cannot go on in the next session. `has_lost` says whether changes or locks were lost.
-    fn add_failing(&self, failing: &mut BTreeSet<CallId>, has_lost: bool) {
+    /// Returns the calls that cannot go on in the next session: those in `sent`, and those that rely on what was lost.
+    fn failing_calls(&self, sent: BTreeSet<CallId>, unsaved: &[Ino], unlocked: &[Ino]) -> BTreeSet<CallId> {
+        let mut failing = sent;
         failing.extend(self.calls.those(Running::needs_its_session));
         failing.extend(self.locks.relying_on_lost(&self.calls));
         // A lock may have guarded any file, and any change may build on a lost one.
-        failing.extend(self.calls.those(|running| has_lost && running.call.is_explicit_change()));
+        if !unsaved.is_empty() || !unlocked.is_empty() {
+            failing.extend(self.calls.those(|running| running.call.is_explicit_change()));
+        }
+        // Syncs and mapped pages that wait behind the lost changes depend on them too.
+        if !unsaved.is_empty() {
+            let only_reads = |id: &CallId| self.calls.get(*id).is_none_or(Running::only_reads);
+            failing.extend(self.calls.parked.iter().filter(|id| !only_reads(id)));
+        }
         // The locks of closed files are gone too. A late unlock could end a new lock, because the kernel reuses owner
         // numbers.
         let unlocks = self.calls.those(|running| matches!(running.call, Call::Unlock { .. }));
@@ -63,21 +70,18 @@ impl MountMachine {
         if failing.iter().filter_map(|id| self.calls.get(*id)).any(|running| running.call.writes_mapped().is_some()) {
             failing.extend(self.calls.those(Running::renames));
         }
+        failing
     }
 
-    /// Drops the delegations and the journal of a session that is over. Returns the objects whose changes may be lost,
-    /// and the calls that fail because they come after these changes.
-    fn lose_journal(&mut self) -> (Vec<Ino>, Vec<CallId>) {
+    /// Drops the delegations and the journal of a session that is over. Returns the objects whose changes may be lost.
+    fn lose_journal(&mut self) -> Vec<Ino> {
         self.session.withdraw_question(RENEWAL);
         let (unsaved, waited) = self.journal.end();
         self.read_ahead.layouts = Layouts::default();
         self.calls.iter_mut().for_each(|running| running.overlay = None);
         let delegated = self.delegations.end(&unsaved).into_iter().map(|ino| (ino, Keeps::Nothing)).collect();
         self.with_kernel(|kernel, mount| kernel.let_go(delegated, usize::MAX, mount));
-
         self.calls.parked.extend(waited);
-        let is_later = |id: &CallId| self.calls.get(*id).is_some_and(|running| !running.only_reads());
-        let failing = self.calls.parked.iter().copied().filter(|id| !unsaved.is_empty() && is_later(id)).collect();
-        (unsaved, failing)
+        unsaved
     }
 }
