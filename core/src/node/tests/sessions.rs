@@ -223,18 +223,29 @@ fn a_command_that_comes_a_thousand_times_at_once_gets_one_reply() {
     }
 }
 
-#[test]
-fn a_dead_connection_to_the_leader_swallows_no_repeated_reply() {
+/// A mount sends its first command to the leader, and moves to a follower without closing that connection. Returns the
+/// follower's answers to the command with this number.
+fn answers_beside_a_dead_connection(number: u64) -> Vec<ToMount> {
     let (mut cluster, [dead, new]) = (Cluster::formed(), [Conn(1), Conn(2)]);
     cluster.pass(1_000_000);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let session = cluster.attach_at(leader, dead);
-    let mkdir = || ToNode::Commands(vec![Cluster::mkdir(session, 1)]);
+    let mkdir = |number| ToNode::Commands(vec![Cluster::mkdir(session, number)]);
     let hello = ToNode::Hello { session: Some(session), client: String::new(), nonce: dead.0, link: 2 };
-    for (node, conn, message) in [(leader, dead, mkdir()), (follower, new, hello), (follower, new, mkdir())] {
+    for (node, conn, message) in [(leader, dead, mkdir(1)), (follower, new, hello), (follower, new, mkdir(number))] {
         cluster.told(new);
         cluster.says_at(node, conn, message);
         cluster.pass(200_000);
     }
-    assert!(cluster.told(new).iter().any(|message| matches!(message, ToMount::Replies(_))));
+    cluster.told(new)
+}
+
+#[test]
+fn a_dead_connection_to_the_leader_swallows_no_request_to_resend() {
+    assert!(answers_beside_a_dead_connection(3).iter().any(|message| matches!(message, ToMount::Again)));
+}
+
+#[test]
+fn a_dead_connection_to_the_leader_swallows_no_repeated_reply() {
+    assert!(answers_beside_a_dead_connection(1).iter().any(|message| matches!(message, ToMount::Replies(_))));
 }
