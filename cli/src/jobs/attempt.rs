@@ -119,8 +119,7 @@ impl Attempt<'_> {
         }
         let all = bytes_of(&task, &caller);
         let note = |done| self.go_on(done, all);
-        output.fill(&self.part, (&task, &caller), &self.host.scratch, &Beat::new(&note))?;
-        let result = output.find(&self.part)?;
+        let result = output.fill(&self.part, (&task, &caller), &self.host.scratch, &Beat::new(&note))?;
         if !self.note(|record| (record.state, record.inode) = (JobState::Publishing.into(), result.0))? {
             return output.clear(&self.part);
         }

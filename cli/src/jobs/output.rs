@@ -69,14 +69,14 @@ impl<'t> Output<'t> {
         }
     }
 
-    /// Computes, and writes the whole result under a hidden name. After a failure, nothing is left.
+    /// Computes, writes the whole result under a hidden name, and returns that file. After a failure, nothing is left.
     pub(super) fn fill(
         &self,
         part: &Name,
         (task, caller): (&Task, &Tree),
         scratch: &Path,
         beat: &Beat<'_>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<Ino, Trouble> {
         let (source, out) = std::io::pipe().map_err(|error| Trouble::Passes(format!("cannot make a pipe: {error}")))?;
         std::thread::scope(|scope| {
             // The file is created at once, so a failure to write is known before much is read.
@@ -88,31 +88,24 @@ impl<'t> Output<'t> {
             // The end of the pipe is the end of the file. After an error, the rest of the buffer must not be written.
             drop(out.into_parts());
             // Look at the storing thread first: if storing fails, computing fails as a consequence.
-            storing.join().unwrap_or(Err(Errno::EIO.into())).map_err(cannot::<Why>("write", &self.path))?;
+            let result =
+                storing.join().unwrap_or(Err(Errno::EIO.into())).map_err(cannot::<Why>("write", &self.path))?;
             if computed.is_err() {
                 self.clear(part)?;
             }
-            computed
+            computed.map(|()| result)
         })
-    }
-
-    /// Returns the file with this name in the result's folder.
-    pub(super) fn find(&self, name: &Name) -> Result<Ino, Trouble> {
-        match self.tree.look_in(self.folder, name) {
-            Ok(found) => Ok(found.ino),
-            Err(Errno::ENOENT | Errno::ESTALE) => Err(removed()),
-            Err(errno) => Err(cannot("write", &self.path)(errno)),
-        }
     }
 
     /// Gives the complete result its name, unless another attempt has done that. Older builds record no `inode`.
     pub(super) fn publish(&self, part: &Name, inode: Option<Ino>) -> Result<(), Trouble> {
         match self.tree.rename((self.folder, part), (self.folder, &self.name), RenameHow::Replace) {
             Ok(()) => Ok(()),
-            Err(Errno::ENOENT) => {
-                let published = self.find(&self.name)?;
-                inode.is_none_or(|inode| inode == published).ok_or_else(removed)
-            }
+            Err(Errno::ENOENT) => match self.tree.look_in(self.folder, &self.name) {
+                Ok(published) => inode.is_none_or(|inode| inode == published.ino).ok_or_else(removed),
+                Err(Errno::ENOENT | Errno::ESTALE) => Err(removed()),
+                Err(errno) => Err(cannot("write", &self.path)(errno)),
+            },
             // The session may be lost, and the next attempt needs the part.
             Err(errno @ (Errno::EIO | Errno::ETIMEDOUT)) => Err(cannot("write", &self.path)(errno)),
             Err(errno) => {

@@ -174,8 +174,8 @@ impl Tree {
         Ok(())
     }
 
-    /// Stores bytes under a temporary name. The caller renames the file as the last step. After a failure, no
-    /// incomplete file is left. If the file is to replace an `old` one, it gets that one's owner and mode.
+    /// Stores bytes under a temporary name, and returns the file. The caller renames it as the last step. After a failure,
+    /// no incomplete file is left. If the file is to replace an `old` one, it gets that one's owner and mode.
     pub fn stage(
         &self,
         (dir, part): (Ino, &Name),
@@ -183,7 +183,7 @@ impl Tree {
         old: Option<&Attr>,
         mut source: impl Read,
         mut sent: impl FnMut(u64),
-    ) -> Result<(), Why> {
+    ) -> Result<Ino, Why> {
         let file = self.create(dir, part, PART_MODE)?;
         let mut store = || {
             file.write_from(0, &mut source, &mut sent)?;
@@ -193,13 +193,9 @@ impl Tree {
                 self.copy_owner(old, file.attr.ino)?;
             }
             self.set_mode_and_time(file.attr.ino, old.map_or(mode, |old| old.mode & 0o777), None)?;
-            Ok(())
+            Ok(file.attr.ino)
         };
-        let outcome = store();
-        if outcome.is_err() {
-            let _gone = self.remove(dir, part, Kind::File);
-        }
-        outcome
+        store().inspect_err(|_| _ = self.remove(dir, part, Kind::File))
     }
 
     /// Takes room for a transfer's next request, or returns `None` if the transfer has to wait for an answer first.
