@@ -94,7 +94,7 @@ impl Journals {
         let (mut void, mut count) = (BTreeSet::new(), 0);
         for (session, journal) in &self.0 {
             let Some((applied, over)) = journal.loss() else { continue };
-            let lost = journal.lost();
+            let lost = &journal.changes[applied..];
             let first = &history.records[lost[0]];
             if applied < journal.synced {
                 return Err(format!("session {session} has lost a change that was synced: {first}"));

@@ -63,6 +63,8 @@ pub(super) struct Errors {
     /// The objects that have lost changes, and the reports since each one's last loss.
     lost: BTreeSet<Ino>,
     made: BTreeSet<Report>,
+    /// The files that have lost mapped pages.
+    lost_pages: BTreeSet<Ino>,
     /// The directories that the mount has shown. Those above a lost change report it too.
     directories: BTreeSet<Ino>,
     /// The reports that calls after this one owe.
@@ -102,9 +104,7 @@ impl Errors {
 
     /// Notes that a mapped page could not be written. Of the simulator's acts, only links and renames tell of that.
     pub(super) fn lost_page(&mut self, ino: Ino) {
-        if self.lost.insert(ino) {
-            self.made.insert(Report::Write(ino));
-        }
+        self.lost_pages.insert(ino);
         self.made.remove(&Report::Link(ino));
         self.fence = self.fence.map(|_| true);
     }
@@ -187,12 +187,13 @@ impl Errors {
             Some(Report::Write(ino) | Report::Sync(ino) | Report::Link(ino)) if self.directories.contains(&ino) => {
                 !self.lost.is_empty()
             }
+            Some(once @ Report::Link(ino)) if self.lost_pages.contains(&ino) => self.made.insert(once),
             Some(once @ (Report::Write(ino) | Report::Link(ino) | Report::Name(ino, _))) => {
                 self.lost.contains(&ino) && self.made.insert(once)
             }
             Some(Report::Sync(ino)) => self.lost.contains(&ino),
             // The moved object may be any directory above a file.
-            Some(Report::Rename) => !self.lost.is_empty(),
+            Some(Report::Rename) => !self.lost.is_empty() || !self.lost_pages.is_empty(),
             None => false,
         }
     }
@@ -236,6 +237,15 @@ mod tests {
         let outcomes = [Ok(()), Err(Errno::EIO), Err(Errno::EIO), Ok(())];
         assert_eq!(outcomes.map(|outcome| accepts(&mut errors, 3, &write(FILE), outcome)), [false, true, false, true]);
         assert!(!accepts(&mut errors, 4, &Act::Sync { ino: FILE }, Ok(())), "fsync has its own report");
+    }
+
+    #[test]
+    fn a_lost_page_excuses_one_link_and_no_write_or_sync() {
+        let mut errors = Errors::default();
+        errors.lost_page(FILE);
+        let link = || Act::Link { ino: FILE, dir: Ino::ROOT, name: 0 };
+        let acts = [write(FILE), Act::Sync { ino: FILE }, link(), link()];
+        assert_eq!(acts.map(|act| accepts(&mut errors, 1, &act, Err(Errno::EIO))), [false, false, true, false]);
     }
 
     #[test]
