@@ -130,7 +130,15 @@ fn a_dead_mounts_session_ends_although_each_leader_dies_within_a_lease() {
 fn each_mistake_in_working_ahead_is_seen() {
     for planted in Planted::AHEAD {
         let plan = |seed| Plan { planted: Some(planted), ..Plan::new(seed, Size::Small).working_ahead() };
-        assert!((1..=1_000).any(|seed| run(plan(seed)).failure.is_some()), "{planted:?} was not seen");
+        // The search for a rare mistake begins at the seed that showed it last, which saves minutes.
+        let first = match planted {
+            Planted::OwnNameKept => 490,
+            Planted::LongDelegationLease => 93,
+            Planted::LossUnreported => 76,
+            _ => 1,
+        };
+        let mut seeds = (first..=1_000).chain(1..first);
+        assert!(seeds.any(|seed| run(plan(seed)).failure.is_some()), "{planted:?} was not seen");
     }
 }
 
