@@ -75,7 +75,7 @@ impl Ls {
     fn run(self) -> Result<(), Failure> {
         let addresses = self.cluster.addresses()?;
         let found = runtime()?.block_on(async {
-            let reply = admin(&addresses).await?.locks(LocksRequest {}).await;
+            let reply = admin(&addresses).await?.locks(LocksRequest { ino: None }).await;
             reply.map(tonic::Response::into_inner).map_err(told)
         })?;
         if self.json {

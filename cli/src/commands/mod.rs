@@ -23,8 +23,8 @@ pub(crate) mod watch;
 use crate::credentials;
 use crate::failure::Failure;
 use baton_proto::connection::{Credentials, NotConnected, connect_impatiently, innermost};
-use baton_proto::v1::StatusRequest;
 use baton_proto::v1::admin_client::AdminClient;
+use baton_proto::v1::{LockRow, LocksRequest, StatusRequest};
 use std::error::Error as _;
 use std::time::Duration;
 use tonic::Code;
@@ -61,6 +61,14 @@ async fn leader(addresses: &[String]) -> Result<AdminClient<Channel>, Failure> {
         Some(leader) => Ok(admin(std::slice::from_ref(&leader.address)).await.unwrap_or(first)),
         None => Ok(first),
     }
+}
+
+/// Returns the locks on one object, and the requests that wait for one.
+async fn locks_on(node: &mut AdminClient<Channel>, ino: u64) -> Result<Vec<LockRow>, Failure> {
+    let mut locks = node.locks(LocksRequest { ino: Some(ino) }).await.map_err(told)?.into_inner().locks;
+    // An older node lists the locks of all objects.
+    locks.retain(|lock| lock.ino == ino);
+    Ok(locks)
 }
 
 /// Makes the failure from a node's refusal, or from a missing answer.

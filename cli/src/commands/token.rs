@@ -1,10 +1,10 @@
-use super::{admin, leader, runtime, told};
+use super::{admin, leader, locks_on, runtime, told};
 use crate::cluster::Named;
 use crate::failure::Failure;
 use crate::names;
 use crate::say::say;
 use baton_fs_mount::fuse::mounted_file;
-use baton_proto::v1::{CopiesReply, CopiesRequest, CopyRow, LockRow, LocksRequest, StatusRequest, TokenRow};
+use baton_proto::v1::{CopiesReply, CopiesRequest, CopyRow, LockRow, StatusRequest, TokenRow};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::ffi::OsString;
@@ -93,15 +93,15 @@ impl Who {
         let (ino, copies, locks) = runtime()?.block_on(async {
             let ino = inode(&addresses, path).await?;
             let copies = copies(&addresses, Some(ino)).await?;
-            let locks = leader(&addresses).await?.locks(LocksRequest {}).await.map_err(told)?.into_inner().locks;
+            let locks = locks_on(&mut leader(&addresses).await?, ino).await?;
             Ok::<_, Failure>((ino, copies, locks))
         })?;
-        let locks: Vec<LockRow> = locks.into_iter().filter(|lock| lock.ino == ino).collect();
         if self.json {
             let lock = |l: &LockRow| json!({ "mount": l.client, "pid": l.pid, "kind": l.kind, "exclusive": l.exclusive, "waiting": l.waiting });
             let locks: Vec<_> = locks.iter().map(lock).collect();
+            let more = copies.iter().any(|said| said.more);
             let (tokens, copies) = (tokens_as_json(&copies), copies_as_json(&copies));
-            say!("{}", json!({ "ino": ino, "tokens": tokens, "copies": copies, "locks": locks }));
+            say!("{}", json!({ "ino": ino, "tokens": tokens, "copies": copies, "locks": locks, "more": more }));
             return Ok(());
         }
         say!("{} is inode {ino}", path.display());

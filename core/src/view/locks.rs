@@ -3,7 +3,7 @@
 
 use super::Reader;
 use crate::limits::LOCKED_AT_ONCE;
-use crate::meta::locks::FileLock;
+use crate::meta::locks::{FileLock, FileLocks};
 use crate::meta::{Fault, Key, Value};
 use crate::types::{Ino, SessionId};
 use std::collections::BTreeMap;
@@ -54,6 +54,13 @@ impl Clients<'_> {
         self.known.insert(session, name.clone());
         Ok(name)
     }
+
+    /// Returns the held locks of an object, and then its waiting requests.
+    fn rows(&mut self, ino: Ino, locks: &FileLocks) -> impl Iterator<Item = Result<LockRow, Fault>> {
+        let waiting = locks.waiting.iter().map(|waiting| (waiting.lock, true));
+        let all = locks.held.iter().map(|lock| (*lock, false)).chain(waiting);
+        all.map(move |(lock, waits)| Ok(LockRow { ino, lock, client: self.of(lock.by.session)?, waits }))
+    }
 }
 
 impl Reader {
@@ -73,24 +80,31 @@ impl Reader {
         })?;
         self.walk(Key::Locks(Ino(0)), &Key::Locks(Ino(u64::MAX)), LOCKED_AT_ONCE, |key, value| {
             let (Key::Locks(ino), Value::Locks(locks)) = (key, value) else { return Ok(true) };
-            let waiting = locks.waiting.iter().map(|waiting| (waiting.lock, true));
-            for (lock, waits) in locks.held.iter().map(|lock| (*lock, false)).chain(waiting) {
+            for row in clients.rows(ino, &locks) {
                 list.more = list.locks.len() == max;
                 if list.more {
                     return Ok(false);
                 }
-                list.locks.push(LockRow { ino, lock, client: clients.of(lock.by.session)?, waits });
+                list.locks.push(row?);
             }
             Ok(true)
         })?;
         Ok(list)
+    }
+
+    /// Returns all locks on one object.
+    pub fn locks_on(&self, ino: Ino) -> Result<Vec<LockRow>, Fault> {
+        match self.with_state(|state| state.get(&Key::Locks(ino)))? {
+            Some(Value::Locks(locks)) => self.clients().rows(ino, &locks).collect(),
+            _ => Ok(Vec::new()),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::locks::{FileLocks, LockKind, LockOwner, WaitingLock};
+    use crate::meta::locks::{LockKind, LockOwner, WaitingLock};
     use crate::session::Session;
     use crate::types::Stamp;
     use crate::view::Shared;
@@ -134,5 +148,7 @@ mod tests {
         assert_eq!(watched.sessions.load(Ordering::Relaxed), 3);
         let few = reader.locks(7).unwrap();
         assert_eq!((few.locks.len(), few.more), (7, true));
+        assert_eq!(reader.locks_on(Ino(2)).unwrap(), list.locks[..=EACH as usize]);
+        assert_eq!(reader.locks_on(Ino(1)).unwrap(), []);
     }
 }

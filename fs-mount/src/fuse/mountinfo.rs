@@ -135,9 +135,9 @@ pub fn mount_points() -> Vec<MountPoint> {
     ours.map(point).collect()
 }
 
-/// Returns the file at a path, or `None` if the file is on another file system.
+/// Returns the file to which a path leads, or `None` if the file is on another file system. A dangling link stands for itself.
 pub fn mounted_file(path: &Path) -> io::Result<Option<MountedFile>> {
-    let found = std::fs::symlink_metadata(path)?;
+    let found = std::fs::metadata(path).or_else(|_| std::fs::symlink_metadata(path))?;
     let device = format!("{}:{}", rustix::fs::major(found.dev()), rustix::fs::minor(found.dev()));
     let text = std::fs::read(MOUNTINFO)?;
     let mount = mounts(&text).find(|mount| mount.device == device && mount.is_ours());

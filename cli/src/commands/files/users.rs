@@ -4,13 +4,13 @@
 //! nodes are asked at once, for [`PATIENCE`] at most.
 
 use crate::cluster::Connected;
-use crate::commands::{admin, leader, runtime, told};
+use crate::commands::{admin, leader, locks_on, runtime, told};
 use crate::failure::Failure;
 use crate::say::complain;
 use crate::{credentials, interrupt};
 use baton_core::types::{Attr, Ino, SessionId};
 use baton_fs_mount::tree::TreePath;
-use baton_proto::v1::{LockRow, LocksRequest, StatusRequest, UserRow, UsersRequest};
+use baton_proto::v1::{LockRow, StatusRequest, UserRow, UsersRequest};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -75,9 +75,8 @@ pub(crate) fn find(addresses: &[String], ino: Ino, me: Option<SessionId>) -> Res
     runtime()?.block_on(async {
         let mut first = leader(addresses).await?;
         let status = first.status(StatusRequest {}).await.map_err(told)?.into_inner();
-        let locks = first.locks(LocksRequest {}).await.map_err(told)?.into_inner().locks;
         let mut users = Users {
-            locks: locks.into_iter().filter(|lock| lock.ino == ino.0).collect(),
+            locks: locks_on(&mut first, ino.0).await?,
             leader: status.leader,
             nodes: status.nodes.iter().map(|node| node.id).collect(),
             ..Users::default()

@@ -17,6 +17,7 @@ use baton_core::meta::{Fault, Stop, check};
 use baton_core::node::Input;
 use baton_core::protocol::Speaks;
 use baton_core::types::{Ino, Member, MemberChange, NodeId, SessionId, SliceId};
+use baton_core::view::LockList;
 use baton_proto::connection::is_socket;
 use baton_proto::v1::{self, admin_server::Admin};
 use hash::hash;
@@ -134,10 +135,13 @@ impl Admin for AdminService {
         }))
     }
 
-    async fn locks(&self, _: Request<v1::LocksRequest>) -> Result<Response<v1::LocksReply>, Status> {
+    async fn locks(&self, request: Request<v1::LocksRequest>) -> Result<Response<v1::LocksReply>, Status> {
         let node = self.node.clone();
-        let listed = tokio::task::spawn_blocking(move || node.reader().locks(LOCKS_LISTED)).await;
-        let listed = listed.map_err(|e| Status::internal(e.to_string()))?;
+        let list = move || match request.into_inner().ino {
+            Some(ino) => node.reader().locks_on(Ino(ino)).map(|locks| LockList { locks, ..LockList::default() }),
+            None => node.reader().locks(LOCKS_LISTED),
+        };
+        let listed = tokio::task::spawn_blocking(list).await.map_err(|e| Status::internal(e.to_string()))?;
         listed.map(|list| Response::new(lock_list(list))).map_err(|_| Status::data_loss("the state cannot be read"))
     }
 

@@ -86,6 +86,34 @@ for name in os.listdir():
     sh(a.dir(), &format!("python3 -c \"{PROGRAM}\" {}", b.dir().display()));
 }
 
+/// A list of all locks ends after 10,000.
+#[test]
+fn the_locks_of_a_file_are_shown_behind_very_many_others_and_through_a_link() {
+    const PROGRAM: &str = "
+import fcntl, os, time
+for name in range(202):
+    file = os.open(str(name), os.O_CREAT | os.O_RDWR)
+    for start in range(0, 100, 2):
+        fcntl.lockf(file, fcntl.LOCK_EX, 1, start)
+os.symlink(str(name), 'last')
+print('held', flush=True)
+time.sleep(600)
+";
+    if program("python3").is_none() {
+        return;
+    }
+    let cluster = Cluster::start();
+    let (a, b) = two(&cluster);
+    let mut command = Command::new("python3");
+    command.args(["-c", PROGRAM]).current_dir(a.dir());
+    let mut holder = Process::start("holder", command);
+    holder.wait_for_line("held", PATIENCE);
+    for path in ["201", "last"] {
+        let said = sh(b.dir(), &format!("{}baton who {path}", with_baton(&cluster.addresses())));
+        assert_eq!(said.matches("holds an exclusive lock").count(), 50, "{path}: {said}");
+    }
+}
+
 #[test]
 fn a_counter_under_flock_is_exact_from_two_mounts() {
     let cluster = Cluster::start();
