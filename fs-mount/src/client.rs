@@ -81,7 +81,7 @@ pub struct Client {
     gave_up: AtomicBool,
     /// Whether the kernel writes mapped pages for the last time.
     writes_back: AtomicBool,
-    /// Whether changes were lost that no program has waited for: those made ahead, or those of mapped pages.
+    /// Whether changes were lost that no program has waited for: those made ahead, or mapped pages during the mount's end.
     has_lost: AtomicBool,
     /// Whether the next tick should come sooner than usual.
     hurry: (Mutex<bool>, Condvar),

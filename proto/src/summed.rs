@@ -1,6 +1,6 @@
-//! # Bytes with the checksums that they had when they entered
+//! # Bytes with the checksums that they had when their mount sent them
 //!
-//! When a file's bytes enter the system at a mount, the mount computes a CRC-32C for every [`BLOCK`] of them. These
+//! When a mount sends a file's bytes, it computes a CRC-32C for every [`BLOCK`] of them. These
 //! checksums travel with the bytes to every node, which compares them before it writes, and stores them next to the
 //! bytes on the disk. They return with the bytes to the reading mount, which compares them again. So a bit that changes
 //! anywhere in between is found, and the other replicas can be used.
