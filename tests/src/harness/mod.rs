@@ -87,7 +87,7 @@ fn poll<T, E: Display>(within: Duration, longest_pause: Duration, mut ask: impl 
     }
 }
 
-/// Chooses the size of a test: the small one by default, and the full one with `BATON_FULL=1`, as in CI.
+/// Chooses the size of a test: the small one by default, and the full one with `BATON_FULL=1`.
 pub fn sized<T>(small: T, full: T) -> T {
     if number_from_env("BATON_FULL", 0) == 0 { small } else { full }
 }
