@@ -6,7 +6,7 @@ use super::{Call, CallId, Done, Thread};
 use crate::meta::locks::InTheWay;
 use crate::meta::ops::{ReadDir, Write, WriteData};
 use crate::meta::{Answer, Op, Query};
-use crate::mount::io::SliceFault;
+use crate::mount::io::{SliceFault, SlicePart};
 use crate::mount::overlay::Overlay;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, NodeId, SessionId, SliceId};
@@ -14,6 +14,17 @@ use bytes::Bytes;
 
 /// A call that begins anew so often fails.
 const RESTARTS_MAX: u32 = 1_000;
+/// A read takes its bytes for lost if the same parts were missing in so many attempts for each part, and for so long. Single
+/// misses can be accidents: a node forgets which parts it has shown to a guest, the sooner the more parts there are.
+const MISSES_A_PART: usize = 10;
+const MISSING_US: u64 = 2_000_000;
+
+/// The parts that a read has not found in its last attempts, although each had a new layout.
+struct Missing {
+    parts: Vec<SlicePart>,
+    since: u64,
+    misses: usize,
+}
 
 /// The next step of a call.
 pub(crate) enum Next {
@@ -54,6 +65,7 @@ pub(crate) struct Running {
     slice: Option<SliceId>,
     /// The slices of the last layout in which one was damaged.
     damaged: Vec<SliceId>,
+    missing: Option<Box<Missing>>,
     /// Since when no node could be asked.
     lost_at: Option<u64>,
     has_lacked_slice: bool,
@@ -91,6 +103,7 @@ impl Running {
             victim: None,
             slice: None,
             damaged: Vec::new(),
+            missing: None,
             lost_at: None,
             has_lacked_slice: false,
             restarts: 0,
@@ -304,7 +317,7 @@ impl Running {
     fn slice_came(&mut self, outcome: Result<Got, SliceFault>, now: u64) -> Next {
         match outcome {
             Ok(got) => self.got(got),
-            Err(SliceFault::Missing) => self.restart(now),
+            Err(SliceFault::Missing) => self.slice_missing(now),
             Err(SliceFault::Unreachable) => {
                 self.try_later(now);
                 Next::Wait
@@ -315,7 +328,21 @@ impl Running {
     }
 
     pub(crate) fn try_later(&mut self, now: u64) {
-        self.lost_at = Some(now);
+        (self.lost_at, self.missing) = (Some(now), None);
+    }
+
+    /// Tries again with a new layout, because a slice may have been moved or replaced. Fails if the bytes are lost.
+    fn slice_missing(&mut self, now: u64) -> Next {
+        if let Some(Want::Get(parts)) = &self.want {
+            self.missing.take_if(|missing| missing.parts != *parts);
+            let first = || Box::new(Missing { parts: parts.clone(), since: now, misses: 0 });
+            let missing = self.missing.get_or_insert_with(first);
+            missing.misses += 1;
+            if missing.misses >= MISSES_A_PART * parts.len() && now >= missing.since + MISSING_US {
+                return Next::End(Err(Errno::EIO));
+            }
+        }
+        self.restart(now)
     }
 
     /// Tries once more after a damaged replica. The other replicas may be missing because the slice was replaced, and

@@ -3,9 +3,12 @@
 use super::*;
 use std::assert_matches;
 
+fn slice_id(number: u64) -> SliceId {
+    SliceId { session: SessionId(1), number }
+}
+
 fn layout(slice: u64) -> Reply {
-    let id = SliceId { session: SessionId(1), number: slice };
-    let source = PieceSource::Slice { id, at: 0, nodes: vec![NodeId(1)] };
+    let source = PieceSource::Slice { id: slice_id(slice), at: 0, nodes: vec![NodeId(1)] };
     Reply::Done(Answer::Layout(Layout { size: 3, content: Version(1), pieces: vec![Piece { len: 3, source }] }))
 }
 
@@ -79,6 +82,38 @@ fn a_read_whose_slice_was_replaced_starts_again() {
     s.out.clear();
     s.give(Input::Got { call, outcome: Ok(vec![Bytes::from_static(b"abc")]) });
     assert_eq!(s.outcomes(), [(call, Ok(Done::Data(vec![Bytes::from_static(b"abc")])))]);
+}
+
+/// Returns the number of attempts after which a read fails, if each takes this long and misses its slices.
+fn misses_until_eio(attempt_us: u64, layout_of: impl Fn(u64) -> Reply) -> Option<u64> {
+    let mut s = Script::connected();
+    let call = s.call(Call::Read { ino: Ino(5), offset: 0, len: 3, pages: false });
+    (1..2_000).find(|&id| {
+        s.says(ToMount::Answer { id, reply: layout_of(id), facts: Vec::new() });
+        s.wait(attempt_us);
+        s.give(Input::Got { call, outcome: Err(SliceFault::Missing) });
+        s.outcomes() == [(call, Err(Errno::EIO))]
+    })
+}
+
+#[test]
+fn a_read_of_lost_bytes_fails_after_two_seconds_and_ten_attempts() {
+    assert_eq!([10_000, 500_000].map(|attempt_us| misses_until_eio(attempt_us, |_| layout(1))), [Some(201), Some(10)]);
+}
+
+#[test]
+fn a_read_of_more_parts_gets_more_attempts() {
+    let three = |_| {
+        let source = |number| PieceSource::Slice { id: slice_id(number), at: 0, nodes: vec![NodeId(1)] };
+        let pieces = (1..=3).map(|number| Piece { len: 1, source: source(number) }).collect();
+        Reply::Done(Answer::Layout(Layout { size: 3, content: Version(1), pieces }))
+    };
+    assert_eq!(misses_until_eio(500_000, three), Some(30));
+}
+
+#[test]
+fn a_read_goes_on_much_longer_while_its_slices_are_replaced() {
+    assert_eq!(misses_until_eio(500_000, |attempt| layout(attempt / 9)), Some(1_001));
 }
 
 #[test]
