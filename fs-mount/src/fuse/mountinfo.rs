@@ -137,7 +137,10 @@ pub fn mount_points() -> Vec<MountPoint> {
 
 /// Returns the file to which a path leads, or `None` if the file is on another file system. A dangling link stands for itself.
 pub fn mounted_file(path: &Path) -> io::Result<Option<MountedFile>> {
-    let found = std::fs::metadata(path).or_else(|_| std::fs::symlink_metadata(path))?;
+    let found = match std::fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => std::fs::symlink_metadata(path)?,
+        found => found?,
+    };
     let device = format!("{}:{}", rustix::fs::major(found.dev()), rustix::fs::minor(found.dev()));
     let text = std::fs::read(MOUNTINFO)?;
     let mount = mounts(&text).find(|mount| mount.device == device && mount.is_ours());
