@@ -62,9 +62,12 @@ fn get_does_not_continue_the_part_of_another_clusters_file() {
     other.sh(&format!("{line}; cmp film {}/film", down.display()));
 }
 
+/// The second `put` waits only so long for the first one's session to end. So no other test may load the nodes.
 #[test]
 fn d1_a_transfer_that_was_killed_goes_on_where_it_broke_off() {
-    let (place, mounted) = place("d1-killed");
+    let cluster = Cluster::start();
+    let mount = cluster.mount();
+    let (place, mounted) = (Place::new(&cluster, "d1-killed"), mount.folder("d1-killed"));
     place.sh("head -c 150000000 /dev/urandom > film; mkdir down");
     for (line, folder) in [("baton put film $T/film", &mounted), ("baton get $T/film down", &place.here.join("down"))] {
         let mut first = place.begin(line);
