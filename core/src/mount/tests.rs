@@ -110,6 +110,18 @@ impl Script {
         std::mem::take(&mut self.out).into_iter().filter_map(tell).collect()
     }
 
+    /// Returns the ids of the questions that the mount has sent.
+    fn asked(&mut self) -> Vec<u64> {
+        let id = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
+        self.told().into_iter().filter_map(id).collect()
+    }
+
+    /// Answers the first question that the mount has sent, without copies.
+    fn answer_question(&mut self, reply: Reply) {
+        let id = *self.asked().first().expect("a question");
+        self.says(ToMount::Answer { id, reply, facts: Vec::new() });
+    }
+
     fn numbers(&mut self) -> Vec<(u64, u64)> {
         let commands = |m| if let ToNode::Commands(commands) = m { commands } else { Vec::new() };
         self.told().into_iter().flat_map(commands).map(|c| (c.number, c.acked)).collect()
@@ -473,18 +485,14 @@ fn a_lock_that_is_waited_for_comes_or_the_waiting_is_ended() {
     s.says(ToMount::LockCame { ticket: 77 });
     assert_eq!(s.told(), [], "nobody waits for it");
     s.says(ToMount::LockCame { ticket: first.0 });
-    let asks = |told: Vec<ToNode>| {
-        let id = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-        told.into_iter().filter_map(id).collect::<Vec<u64>>()
-    };
-    let ids = asks(s.told());
+    let ids = s.asked();
     assert_eq!(ids.len(), 1, "only about that one");
     s.says(ToMount::Answer { id: ids[0], reply: Reply::Done(Answer::Done), facts: Vec::new() });
     assert_eq!(s.outcomes(), [(first, Ok(Done::Nothing))]);
     // A hint may get lost, so the mount asks by itself. An answer that comes after the wait has ended counts for
     // nothing.
     s.wait(1_100_000);
-    let late = asks(s.told());
+    let late = s.asked();
     s.give(Input::Interrupt { call: second });
     assert_eq!(s.numbers(), [(3, 2)], "withdrawn");
     s.says(ToMount::Answer { id: late[0], reply: Reply::Done(Answer::Done), facts: Vec::new() });
@@ -497,9 +505,7 @@ fn a_lock_that_is_waited_for_comes_or_the_waiting_is_ended() {
 fn a_lost_session_takes_its_locks_along_until_their_files_are_closed() {
     let mut s = Script::connected();
     s.call(Call::Open { ino: Ino(5), read: true, write: true, exec: false });
-    let asked = s.told().into_iter().find_map(|m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None });
-    let id = asked.expect("a question");
-    s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts: Vec::new() });
+    s.answer_question(Reply::Done(Answer::Attr(attr(5))));
     let Some((_, Ok(Done::Opened { handle, .. }))) = s.outcomes().pop() else { panic!() };
     s.call(lock(1, false));
     s.done(1);

@@ -206,10 +206,10 @@ pub(super) fn list(s: &mut Script, facts: Vec<Fact>) -> u64 {
 
 fn list_as(s: &mut Script, kind: Kind, facts: Vec<Fact>) -> Valid {
     s.call(Call::Ask(ReadDir { ino: Ino::ROOT, after: Cookie(0), max: 192, attrs: true }.into()));
-    let id = s.told().into_iter().find_map(|told| if let ToNode::Ask { id, .. } = told { Some(id) } else { None });
+    let id = s.asked()[0];
     let entry = DirEntry { cookie: Cookie(3), name: name("f"), ino: Ino(5), kind, attr: Some(attr(5)) };
     let reply = Reply::Done(Answer::Listing { entries: vec![entry], end: true });
-    s.says(ToMount::Answer { id: id.unwrap(), reply, facts });
+    s.says(ToMount::Answer { id, reply, facts });
     s.valid().unwrap()
 }
 
@@ -493,7 +493,7 @@ fn facts_asked_for_before_copies_were_given_back_are_not_believed() {
     s.call(Call::Ask(lookup("f")));
     s.call(Call::Ask(lookup("f")));
     s.call(Call::Ask(lookup("f")));
-    let asked = s.told().into_iter().filter_map(|m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None }).max();
+    let asked = s.asked().into_iter().max();
     s.says(ToMount::Recall(vec![WHOLE]));
     s.forgot(WHOLE, true);
     s.out.clear();

@@ -23,8 +23,7 @@ impl Script {
     /// Looks `a` up in a directory, and has the node give this reply.
     fn looks(&mut self, dir: Ino, reply: Reply) -> CallId {
         let call = self.call(look(dir));
-        let asked = self.told().into_iter().find_map(|m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None });
-        self.says(ToMount::Answer { id: asked.expect("a question"), reply, facts: Vec::new() });
+        self.answer_question(reply);
         call
     }
 

@@ -10,21 +10,31 @@ use std::assert_matches;
 impl Script {
     fn open(&mut self) -> Handle {
         self.call(Call::Open { ino: Ino(5), read: true, write: true, exec: false });
-        let asked = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-        let id = self.told().into_iter().find_map(asked).expect("a question");
-        self.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts: Vec::new() });
+        self.answer_question(Reply::Done(Answer::Attr(attr(5))));
         match self.outcomes().pop() {
             Some((_, Ok(Done::Opened { handle, .. }))) => handle,
             other => panic!("{other:?}"),
         }
     }
 
+    /// Has the node reply that a request for a lock is in the queue.
+    fn queued(&mut self, number: u64) {
+        self.says(ToMount::Replies(vec![(number, Reply::Done(Answer::Queued))]));
+    }
+
+    /// Asks for a lock with the session's first command, and returns the call, which waits in the queue.
+    fn queue_for_lock(&mut self) -> CallId {
+        let call = self.call(lock(1, true));
+        self.queued(1);
+        self.out.clear();
+        call
+    }
+
     /// Returns a mount, and a call that still waits for a lock after another thread has closed the file.
     fn waiting_after_a_close() -> (Script, CallId) {
         let mut s = Script::connected();
         s.open();
-        let waits = s.call(lock(1, true));
-        s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
+        let waits = s.queue_for_lock();
         s.call(closes(1));
         s.done(2);
         s.out.clear();
@@ -58,9 +68,7 @@ fn a_call_that_times_out_before_its_place_in_the_queue_is_certain_takes_it_back(
 fn a_lock_that_came_after_another_thread_closed_the_file_ends_with_the_next_close() {
     let (mut s, waits) = Script::waiting_after_a_close();
     s.says(ToMount::LockCame { ticket: waits.0 });
-    let asked = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-    let id = s.told().into_iter().find_map(asked).unwrap();
-    s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Done), facts: Vec::new() });
+    s.answer_question(Reply::Done(Answer::Done));
     assert_eq!(s.outcomes(), [(waits, Ok(Done::Nothing))]);
     s.call(closes(1));
     assert_matches!(s.commands()[..], [Op::Unlock(_)]);
@@ -175,13 +183,9 @@ fn refused_and_returned_locks_cost_nothing_at_the_close() {
 #[test]
 fn a_lock_that_is_free_and_was_given_to_nobody_is_asked_for_again() {
     let mut s = Script::connected();
-    let call = s.call(lock(1, true));
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
-    s.out.clear();
+    let call = s.queue_for_lock();
     s.wait(1_000_000);
-    let asked = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-    let id = s.told().into_iter().find_map(asked).expect("it asks by itself");
-    s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Queued), facts: Vec::new() });
+    s.answer_question(Reply::Done(Answer::Queued));
     assert_matches!(&s.commands()[..], [Op::Lock(lock)] if lock.ticket == Some(call.0));
     s.done(2);
     assert_eq!(s.outcomes(), [(call, Ok(Done::Nothing))]);
@@ -194,11 +198,9 @@ fn a_process_is_named_only_where_it_is_on_this_mount_and_has_the_lock_itself() {
         [(1, LockKind::Process, 7), (1, LockKind::OpenFile, 0), (8, LockKind::Process, 0), (1, LockKind::Unknown, 7)]
     {
         let get = s.call(Call::GetLock { ino: Ino(5), owner: 1, start: 0, end: 9, exclusive: Some(true) });
-        let asked = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-        let id = s.told().into_iter().find_map(asked).unwrap();
         let by = LockOwner { session: SessionId(session), owner: 3 };
         let held = FileLock { by, kind, pid: 7, start: 0, end: 9, exclusive: true };
-        s.says(ToMount::Answer { id, reply: Reply::Done(Answer::LockedBy(Some(held))), facts: Vec::new() });
+        s.answer_question(Reply::Done(Answer::LockedBy(Some(held))));
         let told = Answer::LockedBy(Some(FileLock { pid, ..held }));
         assert_eq!(s.outcomes(), [(get, Ok(Done::Answer(told)))]);
     }
@@ -207,24 +209,18 @@ fn a_process_is_named_only_where_it_is_on_this_mount_and_has_the_lock_itself() {
 #[test]
 fn hints_that_come_faster_than_answers_do_not_keep_the_answer_away() {
     let mut s = Script::connected();
-    let call = s.call(lock(1, true));
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
-    s.out.clear();
+    let call = s.queue_for_lock();
     for _ in 0..5 {
         s.says(ToMount::LockCame { ticket: call.0 });
     }
-    let asks = |told: Vec<ToNode>| {
-        let id = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-        told.into_iter().filter_map(id).collect::<Vec<u64>>()
-    };
-    let ids = asks(s.told());
+    let ids = s.asked();
     assert_eq!(ids.len(), 1, "one question at a time");
     // The answer may be older than the last hint, so the mount asks again.
     let by = LockOwner { session: SessionId(8), owner: 3 };
     let lock = FileLock { by, kind: LockKind::Process, pid: 7, start: 0, end: 9, exclusive: true };
     let waits = Answer::WaitsFor(InTheWay { lock, client: "other:/mnt".into() });
     s.says(ToMount::Answer { id: ids[0], reply: Reply::Done(waits), facts: Vec::new() });
-    let again = asks(s.told());
+    let again = s.asked();
     s.says(ToMount::LockCame { ticket: call.0 });
     s.out.clear();
     s.says(ToMount::Answer { id: again[0], reply: Reply::Done(Answer::Done), facts: Vec::new() });
@@ -234,9 +230,7 @@ fn hints_that_come_faster_than_answers_do_not_keep_the_answer_away() {
 #[test]
 fn a_long_wait_for_a_lock_says_who_has_it() {
     let mut s = Script::connected();
-    s.call(lock(1, true));
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
-    s.out.clear();
+    s.queue_for_lock();
     let by = LockOwner { session: SessionId(8), owner: 3 };
     let held = FileLock { by, kind: LockKind::Process, pid: 77, start: 0, end: 9, exclusive: true };
     let slow = |s: &mut Script| {
@@ -249,8 +243,7 @@ fn a_long_wait_for_a_lock_says_who_has_it() {
     for seconds in [1, 30, 1] {
         s.wait(seconds * 1_000_000);
         said.extend(slow(&mut s));
-        let asked = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-        let Some(id) = s.told().into_iter().find_map(asked) else { continue };
+        let Some(&id) = s.asked().first() else { continue };
         let waits = Answer::WaitsFor(InTheWay { lock: held, client: "other:/mnt".into() });
         s.says(ToMount::Answer { id, reply: Reply::Done(waits), facts: Vec::new() });
     }

@@ -24,11 +24,6 @@ impl Script {
         s
     }
 
-    pub(super) fn asked(&mut self) -> Vec<u64> {
-        let id = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-        self.told().into_iter().filter_map(id).collect()
-    }
-
     fn answers(&mut self, id: u64) {
         self.says(ToMount::Answer { id, reply: Reply::Done(Answer::Attr(attr(5))), facts: Vec::new() });
     }

@@ -135,7 +135,7 @@ fn a_slice_that_nobody_took_is_tried_again_and_then_written() {
     let mut s = Script::connected();
     let data = Bytes::from(vec![1; 100_000]);
     let call = s.call(Call::Write { ino: Ino(5), at: WriteAt::End, data, kill_suid: false, mapped: false });
-    let id = SliceId { session: SessionId(1), number: 1 };
+    let id = slice_id(1);
     assert_matches!(s.out[..], [Output::Put { id: put, .. }] if put == id);
     s.give(Input::Put { call, id, outcome: Err(SliceFault::Unreachable) });
     s.out.clear();
@@ -159,7 +159,7 @@ fn a_command_waits_for_a_slow_transfer_and_not_for_one_that_fails() {
         let data = Bytes::from(vec![1; 100_000]);
         let call = s.call(Call::Write { ino: Ino(5), at: WriteAt::End, data, kill_suid: false, mapped: false });
         (0..3).for_each(|_| s.wait(LASTS));
-        s.give(Input::Put { call, id: SliceId { session: SessionId(1), number: 1 }, outcome });
+        s.give(Input::Put { call, id: slice_id(1), outcome });
         s.wait(LASTS / 2);
         assert_eq!(s.outcomes(), []);
         s.wait(LASTS / 2);
@@ -172,7 +172,7 @@ fn a_stored_slice_of_a_session_that_ended_is_not_used() {
     let mut s = Script::connected();
     let data = Bytes::from(vec![1; 100_000]);
     let call = s.call(Call::Write { ino: Ino(5), at: WriteAt::End, data, kill_suid: false, mapped: false });
-    let id = SliceId { session: SessionId(1), number: 1 };
+    let id = slice_id(1);
     s.give(Input::Put { call, id, outcome: Ok(vec![NodeId(1)]) });
     s.out.clear();
     s.gone(1);
@@ -204,7 +204,7 @@ fn the_outcome_of_a_slice_that_was_given_up_is_not_taken_for_anothers() {
     let mut s = Script::connected();
     let data = Bytes::from(vec![1; 100_000]);
     let call = s.call(Call::Write { ino: Ino(5), at: WriteAt::End, data, kill_suid: false, mapped: false });
-    let old = SliceId { session: SessionId(1), number: 1 };
+    let old = slice_id(1);
     s.gone(1);
     s.welcome(2);
     let new = SliceId { session: SessionId(2), number: 2 };

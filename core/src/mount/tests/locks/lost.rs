@@ -10,16 +10,14 @@ fn a_program_that_has_only_waited_for_a_lock_loses_nothing_with_the_session() {
         let mut s = Script::connected();
         s.mount.hearing.patience = Patience::soft(3_000_000);
         s.open();
-        let call = s.call(lock(1, true));
-        let queued = |number| ToMount::Replies(vec![(number, Reply::Done(Answer::Queued))]);
-        s.says(queued(1));
+        let call = s.queue_for_lock();
         if let Some(errno) = end {
             if errno == Errno::EINTR {
                 s.give(Input::Interrupt { call })
             } else {
                 s.wait(3_100_000)
             }
-            s.says(queued(2));
+            s.queued(2);
             assert_eq!(s.outcomes(), [(call, Err(errno))]);
         }
         s.out.clear();
@@ -67,12 +65,9 @@ fn only_a_range_that_is_still_locked_is_lost_with_the_session() {
 fn a_waiter_repeats_an_unanswered_request_in_the_next_session() {
     let mut s = Script::connected();
     s.open();
-    s.call(lock(1, true));
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
-    s.out.clear();
+    s.queue_for_lock();
     s.wait(1_000_000);
-    let id = s.asked()[0];
-    s.says(ToMount::Answer { id, reply: Reply::Done(Answer::Queued), facts: Vec::new() });
+    s.answer_question(Reply::Done(Answer::Queued));
     s.gone(1);
     assert_eq!(s.outcomes(), []);
     s.welcome(2);
@@ -156,11 +151,9 @@ fn changes_that_wait_when_a_lock_is_lost_fail_even_if_they_were_not_sent() {
 fn old_news_of_a_break_end_a_wait_with_eio() {
     let mut s = Script::connected();
     s.open();
-    let waits = s.call(lock(1, true));
-    let queued = |number| ToMount::Replies(vec![(number, Reply::Done(Answer::Queued))]);
-    s.says(queued(1));
+    let waits = s.queue_for_lock();
     s.says(ToMount::LocksBroken { ino: Ino(5) });
-    s.says(queued(2));
+    s.queued(2);
     assert_eq!(s.outcomes(), [(waits, Err(Errno::EIO))]);
 }
 
@@ -228,8 +221,7 @@ fn a_mount_that_has_closed_the_file_answers_a_break_of_locks_at_once() {
 fn waiting_beside_broken_locks_ends() {
     let mut s = Script::connected();
     s.open();
-    let waits = s.call(lock(1, true));
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
+    let waits = s.queue_for_lock();
     let late = s.call(lock(2, true));
     s.out.clear();
     s.says(ToMount::LocksBroken { ino: Ino(5) });
@@ -239,7 +231,7 @@ fn waiting_beside_broken_locks_ends() {
     s.says(ToMount::Replies(vec![(3, Reply::Failed(Errno::EIO))]));
     assert_eq!(s.outcomes(), [(waits, Err(Errno::EIO))]);
     // The second call was on its way, and was queued before the break.
-    s.says(ToMount::Replies(vec![(2, Reply::Done(Answer::Queued))]));
+    s.queued(2);
     assert_matches!(s.commands()[..], [Op::CancelLock(_)]);
     s.out.clear();
     // The news was old: the lock was given out after the break, and is the program's.
@@ -256,7 +248,7 @@ fn the_state_is_told_that_nobody_has_the_file_open_after_the_last_call_that_wait
     s.out.clear();
     s.says(ToMount::LocksBroken { ino: Ino(5) });
     assert!(s.commands().is_empty(), "{:?}", s.commands());
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
+    s.queued(1);
     assert_matches!(s.commands()[..], [Op::CancelLock(_)]);
     s.out.clear();
     s.says(ToMount::Replies(vec![(2, Reply::Failed(Errno::EIO))]));
@@ -270,13 +262,9 @@ fn the_state_is_told_that_nobody_has_the_file_open_after_the_last_call_that_wait
 fn a_grant_that_is_refused_is_not_taken_for_one_that_came() {
     let mut s = Script::connected();
     s.open();
-    let waits = s.call(lock(1, true));
-    s.says(ToMount::Replies(vec![(1, Reply::Done(Answer::Queued))]));
-    s.out.clear();
+    let waits = s.queue_for_lock();
     s.wait(1_000_000);
-    let asked = |m| if let ToNode::Ask { id, .. } = m { Some(id) } else { None };
-    let id = s.told().into_iter().find_map(asked).expect("it asks by itself");
-    s.says(ToMount::Answer { id, reply: Reply::Failed(Errno::EIO), facts: Vec::new() });
+    s.answer_question(Reply::Failed(Errno::EIO));
     assert_eq!(s.outcomes(), [(waits, Err(Errno::EIO))]);
 }
 
