@@ -4,11 +4,13 @@ use crate::failure::Failure;
 use crate::names;
 use crate::say::say;
 use baton_fs_mount::fuse::mounted_file;
+use baton_proto::v1::admin_client::AdminClient;
 use baton_proto::v1::{CopiesReply, CopiesRequest, CopyRow, LockRow, StatusRequest, TokenRow};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::ffi::OsString;
 use std::path::Path;
+use tonic::transport::Channel;
 
 /// Show which nodes and mounts answer for which files without asking the leader
 #[derive(Args)]
@@ -74,11 +76,10 @@ impl Token {
                 Some(path) => Some(inode(&addresses, Path::new(path)).await?),
                 None => None,
             };
-            copies(&addresses, ino).await
+            copies(&mut leader(&addresses).await?, ino).await
         })?;
         if ls.json {
-            let more = found.iter().any(|said| said.more);
-            say!("{}", json!({ "tokens": tokens_as_json(&found), "copies": copies_as_json(&found), "more": more }));
+            say!("{}", found_as_json(&found));
         } else {
             print(&found);
         }
@@ -92,16 +93,17 @@ impl Who {
         let path = Path::new(&path);
         let (ino, copies, locks) = runtime()?.block_on(async {
             let ino = inode(&addresses, path).await?;
-            let copies = copies(&addresses, Some(ino)).await?;
-            let locks = locks_on(&mut leader(&addresses).await?, ino).await?;
+            let mut leader = leader(&addresses).await?;
+            let copies = copies(&mut leader, Some(ino)).await?;
+            let locks = locks_on(&mut leader, ino).await?;
             Ok::<_, Failure>((ino, copies, locks))
         })?;
         if self.json {
             let lock = |l: &LockRow| json!({ "mount": l.client, "pid": l.pid, "kind": l.kind, "exclusive": l.exclusive, "waiting": l.waiting });
-            let locks: Vec<_> = locks.iter().map(lock).collect();
-            let more = copies.iter().any(|said| said.more);
-            let (tokens, copies) = (tokens_as_json(&copies), copies_as_json(&copies));
-            say!("{}", json!({ "ino": ino, "tokens": tokens, "copies": copies, "locks": locks, "more": more }));
+            let mut found = found_as_json(&copies);
+            found["ino"] = ino.into();
+            found["locks"] = locks.iter().map(lock).collect();
+            say!("{found}");
             return Ok(());
         }
         say!("{} is inode {ino}", path.display());
@@ -136,10 +138,9 @@ async fn cluster_at(addresses: &[String]) -> Option<u64> {
 }
 
 /// Returns the answers of all nodes that can be reached, the leader's first.
-async fn copies(addresses: &[String], ino: Option<u64>) -> Result<Vec<CopiesReply>, Failure> {
-    let mut first = leader(addresses).await?;
-    let status = first.status(StatusRequest {}).await.map_err(told)?.into_inner();
-    let mut said = vec![first.copies(CopiesRequest { ino }).await.map_err(told)?.into_inner()];
+async fn copies(leader: &mut AdminClient<Channel>, ino: Option<u64>) -> Result<Vec<CopiesReply>, Failure> {
+    let status = leader.status(StatusRequest {}).await.map_err(told)?.into_inner();
+    let mut said = vec![leader.copies(CopiesRequest { ino }).await.map_err(told)?.into_inner()];
     for node in status.nodes.into_iter().filter(|node| node.id != status.node && node.reachable) {
         if let Ok(mut node) = admin(&[node.address]).await
             && let Ok(reply) = node.copies(CopiesRequest { ino }).await
@@ -148,6 +149,11 @@ async fn copies(addresses: &[String], ino: Option<u64>) -> Result<Vec<CopiesRepl
         }
     }
     Ok(said)
+}
+
+fn found_as_json(said: &[CopiesReply]) -> serde_json::Value {
+    let more = said.iter().any(|reply| reply.more);
+    json!({ "tokens": tokens_as_json(said), "copies": copies_as_json(said), "more": more })
 }
 
 fn tokens_as_json(said: &[CopiesReply]) -> Vec<serde_json::Value> {
