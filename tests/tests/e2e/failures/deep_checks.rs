@@ -8,21 +8,28 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Damages the replicas of a follower in a sound cluster, and returns that follower.
-fn damage_follower(cluster: &Cluster) -> (u64, Contents) {
+/// Damages the replicas of a follower in a sound cluster, until `finds_damage` says that its check has found that.
+/// The node's own scrub may be faster than one check, but not than each. Returns that follower.
+fn damage_follower(cluster: &Cluster, finds_damage: impl Fn(u64) -> bool) -> (u64, Contents) {
     let contents = Contents::write(&cluster.mount());
     eventually("a deep check finds nothing", Duration::from_secs(30), || cluster.deep_check(&[]).ok());
     let victim = cluster.follower();
-    contents.damage(cluster.data(victim));
+    let is_found = (0..3).any(|_| {
+        contents.damage(cluster.data(victim));
+        finds_damage(victim)
+    });
+    assert!(is_found, "no check has found the damage");
     (victim, contents)
 }
 
 #[test]
 fn a_deep_check_finds_a_damaged_replica() {
     let cluster = Cluster::start();
-    let (victim, _) = damage_follower(&cluster);
-    let said = cluster.deep_check(&[]).expect_err("18 pieces are damaged");
-    assert!(said.contains(&format!("node {victim}'s replica of slice")) && said.contains("is damaged"), "{said}");
+    damage_follower(&cluster, |victim| {
+        let Err(said) = cluster.deep_check(&[]) else { return false };
+        assert!(said.contains(&format!("node {victim}'s replica of slice")) && said.contains("is damaged"), "{said}");
+        true
+    });
 }
 
 #[test]
@@ -61,9 +68,10 @@ signal.pause()";
 #[test]
 fn a_deep_check_mends_a_damaged_replica() {
     let cluster = Cluster::start();
-    let (victim, contents) = damage_follower(&cluster);
-    let said = cluster.deep_check(&["--mend"]).unwrap_or_else(|said| panic!("{said}"));
-    assert!(said.contains(" mended") && !said.contains(" 0 mended"), "{said}");
+    let (victim, contents) = damage_follower(&cluster, |_| {
+        let said = cluster.deep_check(&["--mend"]).unwrap_or_else(|said| panic!("{said}"));
+        said.contains(" mended") && !said.contains(" 0 mended")
+    });
     eventually("a deep check finds nothing", Duration::from_secs(10), || cluster.deep_check(&[]).ok());
     contents.wait_repaired(cluster.data(victim));
 }
