@@ -26,8 +26,10 @@ const CHUNK: usize = SLICE_MAX;
 const WINDOW: usize = 4;
 /// The permissions of an incomplete file: only its owner has access.
 const PART_MODE: u16 = 0o600;
-/// The time within which the lock of a killed upload ends, and the pause between two tries to get it.
-const LOCK_ENDS_WITHIN: Duration = Duration::from_millis(SESSION_LEASE_MS + 5_000);
+/// The time within which the lock of a killed upload ends: the lease of its session, an election, and another lease
+/// under the new leader.
+const LOCK_ENDS_WITHIN: Duration = Duration::from_millis(3 * SESSION_LEASE_MS);
+/// The pause between two tries to get that lock.
 const LOCK_AGAIN: Duration = Duration::from_millis(200);
 
 /// Progress of [`Tree::store`], in bytes.

@@ -1,6 +1,7 @@
 //! `put` and `get`: whole trees, transfers that break off, and targets that must not be replaced.
 
 use super::*;
+use baton_core::limits::SESSION_LEASE_MS;
 
 #[test]
 fn d1_a_tree_is_uploaded_renamed_listed_downloaded_and_deleted() {
@@ -62,7 +63,7 @@ fn get_does_not_continue_the_part_of_another_clusters_file() {
     other.sh(&format!("{line}; cmp film {}/film", down.display()));
 }
 
-/// The second `put` waits only so long for the first one's session to end. So no other test may load the nodes.
+/// The test has its own cluster, so that a failure shows the nodes' logs.
 #[test]
 fn d1_a_transfer_that_was_killed_goes_on_where_it_broke_off() {
     let cluster = Cluster::start();
@@ -79,6 +80,24 @@ fn d1_a_transfer_that_was_killed_goes_on_where_it_broke_off() {
         assert_eq!(part(folder), None);
     }
     place.sh("cmp film down/film");
+}
+
+/// A new leader gives the killed command's session a whole lease again, and the session has the lock on the part.
+#[test]
+fn a_killed_put_goes_on_although_the_leader_changes_before_its_lock_ends() {
+    let mut cluster = Cluster::start();
+    let mount = cluster.mount();
+    let (place, mounted) = (Place::new(&cluster, "election"), mount.folder("election"));
+    place.sh("head -c 150000000 /dev/urandom > film");
+    let mut first = place.begin("baton put film $T/film");
+    catch("a third of it is there", Duration::from_secs(60), || part(&mounted).filter(|length| *length > 50_000_000));
+    first.kill();
+    let mut second = place.begin("baton put film $T/film");
+    std::thread::sleep(Duration::from_millis(SESSION_LEASE_MS * 7 / 10));
+    cluster.kill(cluster.leader());
+    assert!(second.wait_for_end(Duration::from_secs(120)).success(), "{}", second.said());
+    assert!(second.said().contains("were there from before"), "{}", second.said());
+    place.sh("baton cat $T/film | cmp - film");
 }
 
 #[test]
