@@ -63,11 +63,17 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
     for damaged in &report.damaged {
         tracing::error!("slices on this disk are damaged ({damaged:?}); this node fetches them again from the others");
     }
+    for path in &report.unreadable {
+        let path = path.display();
+        tracing::error!(
+            "{path} cannot be read; this node fetches its slices again from the others. Check the file system"
+        );
+    }
     if !report.cut.is_empty() || report.cut_without_header > 0 {
         tracing::warn!(
             slices = ?report.cut,
             bytes_without_header = report.cut_without_header,
-            "dropped slices that were torn by a crash, or damaged; this node fetches again those that files still need"
+            "dropped slices that were half deleted, torn by a crash, or damaged; this node fetches again those that files still need"
         );
     }
     Ok(Opened { folder, log, recovered, state, slices })

@@ -43,6 +43,15 @@ impl ThinDisk {
         sh(self.pool.path(), &format!("truncate -s 4K image; losetup -c $(findmnt -no SOURCE {})", self.at.display()));
     }
 
+    /// Overwrites a file's inode with zeros. No file of the disk may be open.
+    pub fn destroy_inode(&self, name: &str) {
+        let (at, clear) = (self.at.display(), format!("debugfs -w -R 'clri {name}' image"));
+        // A mount in another namespace may keep the old file system, with its cached inode, on the old loop device.
+        let mount =
+            format!("device=$(losetup -f --show image); mount -o errors=continue $device {at}; losetup -d $device");
+        sh(self.pool.path(), &format!("sync -f {at}; umount {at}; {clear}; {mount}"));
+    }
+
     /// Returns the file with the blocks that the device has: all that a power cut would leave.
     pub fn image(&self) -> PathBuf {
         self.pool.path().join("image")

@@ -96,6 +96,11 @@ pub(super) fn decode(bytes: &[u8], segment: u32, offset: u64) -> Found {
     }
 }
 
+/// Whether these bytes begin like a header, which may be damaged further on.
+pub(super) fn has_magic(bytes: &[u8]) -> bool {
+    bytes.starts_with(MAGIC)
+}
+
 /// Decodes the header at the start of these bytes, if it is that of this slice.
 pub(super) fn header_of(id: SliceId, location: Location, bytes: &[u8]) -> Option<Header> {
     decode_header(bytes, location.segment, location.offset())

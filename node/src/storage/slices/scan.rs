@@ -2,11 +2,13 @@
 //!
 //! Only headers are read: damage to a record's data is found when the record is read or scrubbed. In the newest
 //! segment, a crash may have torn records that were never acknowledged. So the data is checked there, too, and torn
-//! records are removed.
+//! records are removed. In any segment, a kill may have interrupted a deletion, which frees the header first. The data
+//! behind such a hole is no damage, and is freed now.
 //!
 //! The disk may refuse to read a range: it has a bad sector, or a sync has failed there. The store does without the
 //! slices in that range. Their segment is neither cut, continued nor removed, because a later start may be able to read
-//! them. If they are torn, that start does not see it, but their first read or scrub does.
+//! them. If they are torn, that start does not see it, but their first read or scrub does. The same holds for a whole
+//! segment whose inode or extents the file system cannot read.
 
 use super::error::SliceError;
 use super::files::{Files, if_readable, punch, read_up_to};
@@ -31,10 +33,12 @@ pub struct OpenReport {
     /// Slices that were removed from the newest segment, because their data was torn. If there was no crash before this
     /// start, the disk has damaged them.
     pub cut: Vec<SliceId>,
-    /// The bytes that were removed from the newest segment, because their headers were torn or damaged.
+    /// The bytes that were removed because they had no header: it was freed, or it was torn or damaged in the newest segment.
     pub cut_without_header: u64,
     /// Ranges without the headers that should be there. The ids of the slices in these ranges are not known.
     pub damaged: Vec<DamagedRange>,
+    /// Segments that the file system cannot open, or whose extents it cannot list.
+    pub unreadable: Vec<PathBuf>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -89,11 +93,16 @@ impl Found {
 }
 
 fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) -> io::Result<()> {
-    let file = files.get(segment)?;
-    if newest {
-        sync_and_uncache(&file)?;
+    let file = if_readable(files.get(segment))?;
+    if newest && let Some(file) = &file {
+        sync_and_uncache(file)?;
     }
-    let mut walked = walk(&file, segment)?;
+    let walked = file.as_ref().map(|file| if_readable(walk(file, segment))).transpose()?.flatten();
+    let Some((file, mut walked)) = file.zip(walked) else {
+        found.report.unreadable.push(files.path(segment));
+        found.live.insert(segment, 1);
+        return Ok(());
+    };
     let (mut live, mut end) = (0, 0);
     for (offset, header) in std::mem::take(&mut walked.records) {
         let location = Location::new(segment, offset, header.len);
@@ -115,17 +124,23 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
     }
     // The unreadable ranges count as one record that is never deleted.
     live += u32::from(walked.has_unreadable);
+    let mut cut = |Ranges(ranges)| {
+        ranges.into_iter().try_for_each(|(offset, len)| {
+            found.report.cut_without_header += len;
+            punch(&file, offset, len)
+        })
+    };
+    if !walked.has_unreadable {
+        cut(walked.deleted)?;
+    }
     if newest && !walked.has_unreadable {
         // Bytes between or after records are probably torn. They become zeros, so that they do not look like damage later.
-        for (offset, len) in walked.damaged {
-            found.report.cut_without_header += len;
-            punch(&file, offset, len)?;
-        }
+        cut(walked.damaged)?;
         file.set_len(end)?;
         found.end = Some((segment, end));
     } else {
         let path = files.path(segment);
-        let ranges = walked.damaged.into_iter();
+        let ranges = walked.damaged.0.into_iter();
         found.report.damaged.extend(ranges.map(|(offset, len)| DamagedRange { path: path.clone(), offset, len }));
         if live == 0 {
             return files.remove(segment);
@@ -138,21 +153,29 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
 #[derive(Default)]
 struct Walked {
     records: Vec<(u64, Header)>,
-    damaged: Vec<(u64, u64)>,
+    damaged: Ranges,
+    /// The data of records whose deletion was interrupted.
+    deleted: Ranges,
     has_unreadable: bool,
 }
 
 impl Walked {
-    fn note_damage(&mut self, at: u64, more: u64) {
-        match self.damaged.last_mut() {
-            Some((offset, len)) if *offset + *len == at => *len += more,
-            _ => self.damaged.push((at, more)),
-        }
-    }
-
     fn cannot_read(&mut self, at: u64, len: u64) {
         self.has_unreadable = true;
-        self.note_damage(at, len);
+        self.damaged.add(at, len);
+    }
+}
+
+/// Offsets and lengths. A range that continues the last one is joined with it.
+#[derive(Default)]
+struct Ranges(Vec<(u64, u64)>);
+
+impl Ranges {
+    fn add(&mut self, at: u64, more: u64) {
+        match self.0.last_mut() {
+            Some((offset, len)) if *offset + *len == at => *len += more,
+            _ => self.0.push((at, more)),
+        }
     }
 }
 
@@ -161,20 +184,23 @@ impl Walked {
 fn walk(file: &File, segment: u32) -> io::Result<Walked> {
     let size = file.metadata()?.len();
     let mut walked = Walked::default();
-    let mut at = 0;
+    // Whether no record has begun since the last hole.
+    let (mut at, mut follows_hole) = (0, false);
     while let Some(offset) = next_data(file, at)?.filter(|offset| *offset < size) {
-        at = offset;
+        let bytes = if_readable(read_up_to(file, HEADER_MAX, offset))?;
+        follows_hole = (follows_hole || offset > at) && bytes.as_ref().is_some_and(|bytes| !record::has_magic(bytes));
         let mut room = ALIGN;
-        match if_readable(read_up_to(file, HEADER_MAX, at))?.map(|bytes| record::decode(&bytes, segment, at)) {
+        match bytes.map(|bytes| record::decode(&bytes, segment, offset)) {
             Some(record::Found::Record(header)) => {
                 room = record::room(header.len);
-                walked.records.push((at, header));
+                walked.records.push((offset, header));
             }
             Some(record::Found::Nothing) => {}
-            Some(record::Found::Damage) => walked.note_damage(at, ALIGN),
-            None => walked.cannot_read(at, ALIGN),
+            Some(record::Found::Damage) if follows_hole => walked.deleted.add(offset, ALIGN),
+            Some(record::Found::Damage) => walked.damaged.add(offset, ALIGN),
+            None => walked.cannot_read(offset, ALIGN),
         }
-        at += room;
+        at = offset + room;
     }
     Ok(walked)
 }

@@ -353,6 +353,34 @@ fn a_damaged_header_in_an_older_segment_costs_one_slice_and_is_told() {
     assert_eq!(whole(&store, id(3)).unwrap(), data(3, 100_000));
 }
 
+/// A kill may come between the two steps of a deletion.
+#[test]
+fn the_rest_of_a_deleted_slice_is_freed_and_is_not_taken_for_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    (0..30).for_each(|number| store.put(id(number), &summed(number, 100_000), Cache::Bypass).unwrap());
+    let [deleted, flipped] = [2, 3].map(|number| store.location(id(number)).unwrap().offset());
+    drop(store);
+    let (path, len) = (segment(dir.path(), 1), record::room(100_000));
+    punch(&File::options().write(true).open(&path).unwrap(), deleted, ALIGN).unwrap();
+    flip(&path, flipped + 20);
+    for cut in [len - ALIGN, 0] {
+        let (_, report) = open(dir.path());
+        let damaged = vec![DamagedRange { path: path.clone(), offset: flipped, len }];
+        assert_eq!((report.slices, report.cut_without_header, report.damaged), (28, cut, damaged));
+    }
+}
+
+#[test]
+fn a_slice_whose_segment_is_gone_counts_as_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, 9000), Cache::Bypass).unwrap();
+    store.files.remove(1).unwrap();
+    assert_matches!(store.get(id(1), 0, 1), Err(SliceError::Damaged { .. }));
+    assert!(!store.is_good(id(1)));
+}
+
 #[test]
 fn a_damaged_header_in_the_newest_segment_is_reported_once() {
     let dir = tempfile::tempdir().unwrap();

@@ -386,6 +386,26 @@ fn slices_beside_a_range_that_cannot_be_read_are_served_after_a_restart() {
 }
 
 #[test]
+fn slices_beside_a_segment_that_cannot_be_opened_are_served_after_a_restart() {
+    let id = |number| SliceId { session: SessionId(1), number };
+    let data = |number| Summed::new(random(number, 50_000).into());
+    for (lost, kept) in [(1, 2), (2, 1)] {
+        let Some(disk) = ThinDisk::new() else { return };
+        let open = || SliceStore::open_with_segments_of(disk.path(), 4096).unwrap();
+        for number in [1, 2] {
+            open().0.put(id(number), &data(number), Cache::Bypass).unwrap();
+        }
+        disk.destroy_inode(&format!("{lost:08}.slices"));
+        let (store, report) = open();
+        assert_eq!((store.ids(), report.unreadable.len()), (vec![id(kept)], 1));
+        store.put(id(lost), &data(lost), Cache::Bypass).unwrap();
+        drop(store);
+        let (store, _) = open();
+        assert!([1, 2].into_iter().all(|number| store.get(id(number), 0, 50_000).unwrap() == data(number)));
+    }
+}
+
+#[test]
 fn a_slice_that_the_disk_cannot_read_counts_as_damaged() {
     let Some(disk) = ThinDisk::new() else { return };
     let (store, id) = (SliceStore::open(disk.path()).unwrap().0, SliceId { session: SessionId(1), number: 1 });
