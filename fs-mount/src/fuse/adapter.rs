@@ -10,7 +10,7 @@ use super::convert::{
 };
 use super::lock_kind::fcntl_kind;
 use super::sizes::{Use, Written};
-use super::{Adapter, Caller, Kept, OnDone, features, listing};
+use super::{Adapter, Caller, Kept, OnDone, copy_ups, features, listing};
 use baton_core::limits::COPY_MAX;
 use baton_core::meta::Answer;
 use baton_core::meta::locks::LockKind;
@@ -115,7 +115,11 @@ impl<C: Caller> Filesystem for Adapter<C> {
             mtime: mtime.map(set_time),
             opened: size.is_some() && fh.is_some(),
         };
-        self.carry(request, Ok(change(op)), reply, answer::attr);
+        let (caller, who) = (self.caller.clone(), who(request));
+        let later = self.copy_ups.calls_after(who, &op);
+        self.carry(request, Ok(change(op)), reply, move |reply, done| {
+            copy_ups::finish(&caller, who, later, reply, done)
+        });
     }
 
     fn readlink(&self, request: &Request, number: INodeNo, reply: ReplyData) {
@@ -135,11 +139,18 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _labels: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        let call = file_name(name).and_then(|name| {
+        let op = file_name(name).and_then(|name| {
             let (kind, mode) = (mknod_kind(kind)?, (mode - umask).bits());
-            Ok(change(Mknod { dir: self.root.ino(parent), name, kind, mode, rdev }))
+            Ok(Mknod { dir: self.root.ino(parent), name, kind, mode, rdev })
         });
-        self.carry_kept(request, call, reply, answer::entry);
+        let copy = op.as_ref().ok().filter(|op| copy_ups::begins_copy(who(request), op)).cloned();
+        let copy_ups = self.copy_ups.clone();
+        self.carry_kept(request, op.map(change), reply, move |reply, result, kept| {
+            if let (Some(copy), Ok(Done::Answer(Answer::Attr(made)))) = (copy, &result) {
+                copy_ups.made(made.ino, copy);
+            }
+            answer::entry(reply, result, kept);
+        });
     }
 
     fn mkdir(
@@ -194,6 +205,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _owner: Option<Owner>,
         reply: ReplyEmpty,
     ) {
+        self.copy_ups.renamed(self.root.ino(parent), name.as_encoded_bytes());
         let call = rename(self.root.ino(parent), name, self.root.ino(new_parent), new_name, flags.bits());
         self.carry_removal(request, call, reply);
     }
@@ -405,7 +417,9 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         self.carry_in_room(request, value.len(), reply, answer::empty, || {
             let (name, how) = (xattr_name(name)?, xattr_how(flags)?);
-            Ok(change(SetXattr { ino: self.root.ino(number), name, value: Bytes::copy_from_slice(value), how }))
+            let op = SetXattr { ino: self.root.ino(number), name, value: Bytes::copy_from_slice(value), how };
+            self.copy_ups.note_xattr(who(request), &op);
+            Ok(change(op))
         });
     }
 

@@ -2,6 +2,7 @@
 
 use super::answer::{self, Refuse};
 use super::calls::who;
+use super::copy_ups::CopyUps;
 use super::group_commit::GroupCommit;
 use super::inode::Inodes;
 use super::listing::Capacity;
@@ -30,6 +31,7 @@ pub struct Adapter<C: Caller> {
     pub(super) sizes: Arc<Sizes>,
     refresher: Arc<Refresher>,
     pub(super) moves: Arc<Moves>,
+    pub(super) copy_ups: Arc<CopyUps>,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
     pub(super) capacity: Capacity,
@@ -37,7 +39,7 @@ pub struct Adapter<C: Caller> {
 
 impl<C: Caller> Adapter<C> {
     pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, .. }: &MountOptions) -> Self {
-        let (expires_names, room, polling, capacity) = Default::default();
+        let (expires_names, copy_ups, room, polling, capacity) = Default::default();
         let writes_through = caller.writes_through();
         let group_commit = (parallel_writes && !writes_through).then(Arc::default);
         let inodes = Arc::new(Inodes::new(root));
@@ -55,6 +57,7 @@ impl<C: Caller> Adapter<C> {
             sizes,
             refresher,
             moves,
+            copy_ups,
             room,
             polling,
             capacity,

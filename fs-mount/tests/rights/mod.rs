@@ -4,6 +4,7 @@
 
 use crate::sh;
 use crate::support::{Fs, InMemory};
+use rustix::fs::XattrFlags;
 use std::fs::{self, Permissions};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
@@ -150,13 +151,49 @@ fn a_file_is_opened_by_its_handle() {
     assert_eq!(python(&fs, &stale, &[&fs.path("a/b/f"), other.root()]), "Stale file handle");
 }
 
+/// Returns a new mount, if this process can mount an overlay on it.
+fn for_overlays() -> Option<Fs> {
+    if !fs::read_to_string("/proc/filesystems").is_ok_and(|known| known.contains("\toverlay\n")) {
+        eprintln!("SKIPPED: this kernel has no overlayfs");
+        return None;
+    }
+    as_root()
+}
+
+#[test]
+fn a_program_keeps_its_privileges_when_overlayfs_copies_it_up_and_loses_them_with_a_new_owner() {
+    let Some(fs) = for_overlays() else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let lower = folder.path().join("lower");
+    fs::create_dir(&lower).unwrap();
+    let programs = [("touched", 0o4755), ("moved", 0o2755), ("capable", 0o755), ("given", 0o6755)];
+    // CAP_NET_RAW, as `setcap` writes it.
+    let capability = [0x0200_0001_u32, 1 << 13, 0, 0, 0].map(u32::to_le_bytes).concat();
+    for (name, mode) in programs {
+        fs::write(lower.join(name), "program").unwrap();
+        std::os::unix::fs::chown(lower.join(name), Some(5), Some(6)).unwrap();
+        fs::set_permissions(lower.join(name), Permissions::from_mode(mode)).unwrap();
+        rustix::fs::setxattr(lower.join(name), "security.capability", &capability, XattrFlags::empty()).unwrap();
+    }
+    for more in ["", ",metacopy=on"] {
+        let script = format!(
+            "d={}; mkdir -p $d/merged upper work
+             unshare -m sh -ec \"mount -t overlay none -o lowerdir=$d/lower,upperdir=upper,workdir=work{more} $d/merged
+             cd $d/merged; touch touched capable; mv moved away; chown 7:8 given; stat -c '%a %u' touched away capable given\"",
+            folder.path().display()
+        );
+        assert_eq!(sh(&fs, &script), "4755 5\n2755 5\n755 5\n755 7\n", "with the options{more}");
+        let is_capable =
+            |name| rustix::fs::getxattr(fs.path("upper").join(name), "security.capability", &mut [0; 64][..]).is_ok();
+        assert_eq!(["touched", "away", "capable", "given"].map(is_capable), [true, true, true, false]);
+        sh(&fs, "rm -rf upper work");
+    }
+}
+
 /// Containers use such a folder as the layer above their images.
 #[test]
 fn overlayfs_takes_a_folder_of_the_mount_as_its_upper_one() {
-    let Some(fs) = as_root() else { return };
-    if !fs::read_to_string("/proc/filesystems").is_ok_and(|known| known.contains("\toverlay\n")) {
-        return eprintln!("SKIPPED: this kernel has no overlayfs");
-    }
+    let Some(fs) = for_overlays() else { return };
     let folder = tempfile::tempdir().unwrap();
     for more in ["", ",userxattr"] {
         let script = format!(

@@ -1,0 +1,97 @@
+//! Keeps the privileges of a program that overlayfs copies into an upper folder on this mount.
+//!
+//! overlayfs makes an empty file with a temporary name, and fills it. It sets the capabilities and the mode, and only
+//! then the owner. A local file system is told that this change of the owner removes no privileges, but FUSE makes it
+//! look like any `chown`. So the mount recognizes such a file by the way it was made, and sets its capabilities and its
+//! mode again before it replies.
+//!
+//! Invariant: only those privileges come back that root gave to a file that root has just made in this way.
+
+use super::answer::{self, Refuse};
+use super::calls::change;
+use super::{Caller, Who};
+use crate::poison::unpoisoned;
+use baton_core::meta::ops::{Mknod, SetAttr, SetXattr};
+use baton_core::mount::{Call, Done};
+use baton_core::types::{Ino, Kind, Name};
+use fuser::ReplyAttr;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+/// The most copies that are remembered. A copy that fails stays here until newer ones take its place.
+const COPIES_MAX: usize = 1024;
+const CAPABILITY: &[u8] = b"security.capability";
+const SETUID_OR_SETGID: u16 = 0o6000;
+
+/// The copies that have not got their owner yet.
+#[derive(Default)]
+pub(super) struct CopyUps(Mutex<BTreeMap<Ino, CopyUp>>);
+
+struct CopyUp {
+    made_as: (Ino, Name),
+    capability: Option<SetXattr>,
+    mode: u16,
+}
+
+/// Whether a request looks like the first one of a copy: root makes a file such as `#1f`, without any permissions.
+pub(super) fn begins_copy(who: Who, mknod: &Mknod) -> bool {
+    let is_temporary = matches!(mknod.name.as_bytes(), [b'#', number @ ..] if number.iter().all(u8::is_ascii_hexdigit));
+    is_temporary && (who.uid, mknod.kind, mknod.mode) == (0, Kind::File, 0)
+}
+
+impl CopyUps {
+    pub(super) fn made(&self, ino: Ino, Mknod { dir, name, .. }: Mknod) {
+        let mut copies = self.lock();
+        if copies.len() == COPIES_MAX {
+            copies.pop_first();
+        }
+        copies.insert(ino, CopyUp { made_as: (dir, name), capability: None, mode: 0 });
+    }
+
+    /// Forgets a file that gets its final name. overlayfs also makes new files in this way, and gives them no owner.
+    pub(super) fn renamed(&self, dir: Ino, name: &[u8]) {
+        if name.starts_with(b"#") {
+            self.lock().retain(|_, copy| (copy.made_as.0, copy.made_as.1.as_bytes()) != (dir, name));
+        }
+    }
+
+    pub(super) fn note_xattr(&self, who: Who, set: &SetXattr) {
+        if (who.uid, set.name.as_bytes()) == (0, CAPABILITY)
+            && let Some(copy) = self.lock().get_mut(&set.ino)
+        {
+            copy.capability = Some(set.clone());
+        }
+    }
+
+    /// Notes a change of attributes, and returns the calls that have to follow it. The last one answers with attributes.
+    pub(super) fn calls_after(&self, who: Who, set: &SetAttr) -> VecDeque<Call> {
+        if who.uid != 0 {
+            return VecDeque::new();
+        }
+        let mut copies = self.lock();
+        if let (Some(mode), Some(copy)) = (set.mode, copies.get_mut(&set.ino)) {
+            copy.mode = mode;
+        }
+        let owned = set.uid.or(set.gid).and_then(|_| copies.remove(&set.ino));
+        let Some(copy) = owned.filter(|copy| copy.capability.is_some() || copy.mode & SETUID_OR_SETGID != 0) else {
+            return VecDeque::new();
+        };
+        let chmod = SetAttr { mode: Some(copy.mode), uid: None, gid: None, size: None, ..set.clone() };
+        copy.capability.map(change).into_iter().chain([change(chmod)]).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Ino, CopyUp>> {
+        unpoisoned(self.0.lock())
+    }
+}
+
+/// Runs the calls that follow a change of attributes, one after the other, and replies with the last outcome.
+pub(super) fn finish<C: Caller>(caller: &Arc<C>, who: Who, mut calls: VecDeque<Call>, reply: ReplyAttr, done: Done) {
+    let Some(call) = calls.pop_front() else { return answer::attr(reply, done) };
+    let next = caller.clone();
+    let ended = move |result, _kept| match result {
+        Ok(done) => finish(&next, who, calls, reply, done),
+        Err(errno) => reply.refuse(errno),
+    };
+    caller.call(who, call, Box::new(ended));
+}
