@@ -47,6 +47,8 @@ pub enum Part {
     Block(u32),
     /// Any part that the disk cannot read.
     Sector,
+    /// The whole file, which is gone.
+    Segment,
 }
 
 impl fmt::Display for Part {
@@ -55,6 +57,7 @@ impl fmt::Display for Part {
             Part::Header => f.write_str("its header"),
             Part::Block(number) => write!(f, "its block {number}"),
             Part::Sector => f.write_str("a sector"),
+            Part::Segment => f.write_str("its segment"),
         }
     }
 }

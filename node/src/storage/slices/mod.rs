@@ -41,12 +41,11 @@ use buffers::Buffers;
 pub use direct::Cache;
 use direct::{DIRECT_MIN, Recent};
 pub use error::{Part, SliceError};
-use files::{Files, punch, read_cached, read_up_to};
+use files::{Files, if_readable, punch, read_cached, read_up_to};
 use index::Index;
 pub use index::Stats;
 use location::Location;
 use read::read_record;
-use rustix::io::Errno;
 pub use scan::{DamagedRange, OpenReport};
 pub use scrub::{ScrubPosition, Scrubbed};
 use segment::Unwritten;
@@ -164,20 +163,21 @@ impl SliceStore {
         }
         let read =
             self.files.get(location.segment).and_then(|file| read_record(read_up_to, &file, id, location, at, len));
+        let read = match if_readable(read) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Err(Part::Segment)),
+            read => read.map(|read| read.unwrap_or(Err(Part::Sector))),
+        };
         self.judge(id, location, read)
     }
 
-    /// Returns the bytes of a read from this location, or the reason for its failure. Notes damage. Any error
-    /// counts as damage, unless this process lacks descriptors or memory.
+    /// Returns the bytes of a read from this location, or the reason for its failure. Notes damage.
     fn judge(
         &self,
         id: SliceId,
         location: Location,
         read: io::Result<Result<Summed, Part>>,
     ) -> Result<Summed, SliceError> {
-        let is_shortage =
-            |error: &_| matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM));
-        match read.or_else(|error| if is_shortage(&error) { Err(error) } else { Ok(Err(Part::Sector)) }) {
+        match read {
             Ok(Ok(bytes)) => Ok(bytes),
             // A slice that was deleted meanwhile reads as zeros, or has no file.
             _ if self.location(id) != Some(location) => Err(SliceError::Missing { id }),

@@ -96,9 +96,9 @@ pub(super) fn decode(bytes: &[u8], segment: u32, offset: u64) -> Found {
     }
 }
 
-/// Whether these bytes begin like a header, which may be damaged further on.
-pub(super) fn has_magic(bytes: &[u8]) -> bool {
-    bytes.starts_with(MAGIC)
+/// Whether these bytes were a header at this position, even if they are damaged now.
+pub(super) fn was_header(bytes: &[u8], segment: u32, offset: u64) -> bool {
+    bytes.starts_with(MAGIC) || position_in(bytes) == Some((segment, offset))
 }
 
 /// Decodes the header at the start of these bytes, if it is that of this slice.

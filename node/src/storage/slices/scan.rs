@@ -2,13 +2,13 @@
 //!
 //! Only headers are read: damage to a record's data is found when the record is read or scrubbed. In the newest
 //! segment, a crash may have torn records that were never acknowledged. So the data is checked there, too, and torn
-//! records are removed. In any segment, a kill may have interrupted a deletion, which frees the header first. The data
-//! behind such a hole is no damage, and is freed now.
+//! records are removed. A kill may also have interrupted a deletion, which frees the header first. So data that follows
+//! a hole is not reported as damage.
 //!
 //! The disk may refuse to read a range: it has a bad sector, or a sync has failed there. The store does without the
 //! slices in that range. Their segment is neither cut, continued nor removed, because a later start may be able to read
-//! them. If they are torn, that start does not see it, but their first read or scrub does. The same holds for a whole
-//! segment whose inode or extents the file system cannot read.
+//! them. If they are torn, that start does not see it, but their first read or scrub does. The same holds for a
+//! whole segment whose inode or extents the file system cannot read.
 
 use super::error::SliceError;
 use super::files::{Files, if_readable, punch, read_up_to};
@@ -23,6 +23,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// A summary of a store that was opened.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,7 +34,7 @@ pub struct OpenReport {
     /// Slices that were removed from the newest segment, because their data was torn. If there was no crash before this
     /// start, the disk has damaged them.
     pub cut: Vec<SliceId>,
-    /// The bytes that were removed because they had no header: it was freed, or it was torn or damaged in the newest segment.
+    /// The bytes that were removed from the newest segment, because their headers were torn or damaged.
     pub cut_without_header: u64,
     /// Ranges without the headers that should be there. The ids of the slices in these ranges are not known.
     pub damaged: Vec<DamagedRange>,
@@ -93,12 +94,7 @@ impl Found {
 }
 
 fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) -> io::Result<()> {
-    let file = if_readable(files.get(segment))?;
-    if newest && let Some(file) = &file {
-        sync_and_uncache(file)?;
-    }
-    let walked = file.as_ref().map(|file| if_readable(walk(file, segment))).transpose()?.flatten();
-    let Some((file, mut walked)) = file.zip(walked) else {
+    let Some((file, mut walked)) = open_and_walk(files, segment, newest)? else {
         found.report.unreadable.push(files.path(segment));
         found.live.insert(segment, 1);
         return Ok(());
@@ -124,23 +120,17 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
     }
     // The unreadable ranges count as one record that is never deleted.
     live += u32::from(walked.has_unreadable);
-    let mut cut = |Ranges(ranges)| {
-        ranges.into_iter().try_for_each(|(offset, len)| {
-            found.report.cut_without_header += len;
-            punch(&file, offset, len)
-        })
-    };
-    if !walked.has_unreadable {
-        cut(walked.deleted)?;
-    }
     if newest && !walked.has_unreadable {
         // Bytes between or after records are probably torn. They become zeros, so that they do not look like damage later.
-        cut(walked.damaged)?;
+        for (offset, len) in walked.damaged {
+            found.report.cut_without_header += len;
+            punch(&file, offset, len)?;
+        }
         file.set_len(end)?;
         found.end = Some((segment, end));
     } else {
         let path = files.path(segment);
-        let ranges = walked.damaged.0.into_iter();
+        let ranges = walked.damaged.into_iter();
         found.report.damaged.extend(ranges.map(|(offset, len)| DamagedRange { path: path.clone(), offset, len }));
         if live == 0 {
             return files.remove(segment);
@@ -150,57 +140,60 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
     if newest { file.sync_data() } else { Ok(()) }
 }
 
+/// Returns `None` if the file system cannot read the segment at all.
+fn open_and_walk(files: &Files, segment: u32, newest: bool) -> io::Result<Option<(Arc<File>, Walked)>> {
+    let Some(file) = if_readable(files.get(segment))? else { return Ok(None) };
+    if newest {
+        sync_and_uncache(&file)?;
+    }
+    Ok(if_readable(walk(&file, segment, newest))?.map(|walked| (file, walked)))
+}
+
 #[derive(Default)]
 struct Walked {
     records: Vec<(u64, Header)>,
-    damaged: Ranges,
-    /// The data of records whose deletion was interrupted.
-    deleted: Ranges,
+    damaged: Vec<(u64, u64)>,
     has_unreadable: bool,
 }
 
 impl Walked {
+    fn note_damage(&mut self, at: u64, more: u64) {
+        match self.damaged.last_mut() {
+            Some((offset, len)) if *offset + *len == at => *len += more,
+            _ => self.damaged.push((at, more)),
+        }
+    }
+
     fn cannot_read(&mut self, at: u64, len: u64) {
         self.has_unreadable = true;
-        self.damaged.add(at, len);
-    }
-}
-
-/// Offsets and lengths. A range that continues the last one is joined with it.
-#[derive(Default)]
-struct Ranges(Vec<(u64, u64)>);
-
-impl Ranges {
-    fn add(&mut self, at: u64, more: u64) {
-        match self.0.last_mut() {
-            Some((offset, len)) if *offset + *len == at => *len += more,
-            _ => self.0.push((at, more)),
-        }
+        self.note_damage(at, len);
     }
 }
 
 /// Reads one header after the other. After bytes that are no header, tries page after page until there is a header
 /// again.
-fn walk(file: &File, segment: u32) -> io::Result<Walked> {
+fn walk(file: &File, segment: u32, newest: bool) -> io::Result<Walked> {
     let size = file.metadata()?.len();
     let mut walked = Walked::default();
-    // Whether no record has begun since the last hole.
+    // Whether no header has come since the last hole.
     let (mut at, mut follows_hole) = (0, false);
     while let Some(offset) = next_data(file, at)?.filter(|offset| *offset < size) {
         let bytes = if_readable(read_up_to(file, HEADER_MAX, offset))?;
-        follows_hole = (follows_hole || offset > at) && bytes.as_ref().is_some_and(|bytes| !record::has_magic(bytes));
+        let is_data = bytes.as_ref().is_some_and(|bytes| !record::was_header(bytes, segment, offset));
+        follows_hole = (follows_hole || offset > at) && is_data;
+        at = offset;
         let mut room = ALIGN;
-        match bytes.map(|bytes| record::decode(&bytes, segment, offset)) {
+        match bytes.map(|bytes| record::decode(&bytes, segment, at)) {
             Some(record::Found::Record(header)) => {
                 room = record::room(header.len);
-                walked.records.push((offset, header));
+                walked.records.push((at, header));
             }
             Some(record::Found::Nothing) => {}
-            Some(record::Found::Damage) if follows_hole => walked.deleted.add(offset, ALIGN),
-            Some(record::Found::Damage) => walked.damaged.add(offset, ALIGN),
-            None => walked.cannot_read(offset, ALIGN),
+            Some(record::Found::Damage) if follows_hole && !newest => {}
+            Some(record::Found::Damage) => walked.note_damage(at, ALIGN),
+            None => walked.cannot_read(at, ALIGN),
         }
-        at = offset + room;
+        at += room;
     }
     Ok(walked)
 }

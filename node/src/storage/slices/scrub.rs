@@ -2,13 +2,15 @@
 
 use super::SliceStore;
 use super::direct;
-use super::error::SliceError;
+use super::error::{Part, SliceError};
 use super::files::{drop_pages, read_up_to};
 use super::read::read_record;
 use super::record::{self, HEADER_MAX};
 use crate::unpoisoned::unpoisoned;
 use baton_core::types::SliceId;
 use baton_proto::Summed;
+use rustix::io::Errno;
+use std::io;
 
 /// The position at which a scrub continues. The default is the beginning. A node starts at [`SliceStore::anywhere`],
 /// because its process may end before the scrub has read all slices.
@@ -69,7 +71,8 @@ impl SliceStore {
         })
     }
 
-    /// Reads a whole slice from the disk, past the page cache. Fails if the slice is shorter than `len`.
+    /// Reads a whole slice from the disk, past the page cache. Fails if the slice is shorter than `len`. Any read error
+    /// counts as damage, unless this process lacks descriptors or memory.
     pub fn read_back(&self, id: SliceId, len: u32) -> Result<Summed, SliceError> {
         let location = self.locate_range(id, 0, len)?;
         let path = self.files.path(location.segment);
@@ -81,6 +84,13 @@ impl SliceStore {
             drop_pages(&file, location.offset(), HEADER_MAX as u64 + record::room(location.len));
             read_record(read_up_to, &file, id, location, 0, location.len)
         });
-        self.judge(id, location, read)
+        self.judge(id, location, read.or_else(as_damage))
+    }
+}
+
+fn as_damage(error: io::Error) -> io::Result<Result<Summed, Part>> {
+    match Errno::from_io_error(&error) {
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
+        _ => Ok(Err(Part::Sector)),
     }
 }

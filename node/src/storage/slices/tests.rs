@@ -355,19 +355,19 @@ fn a_damaged_header_in_an_older_segment_costs_one_slice_and_is_told() {
 
 /// A kill may come between the two steps of a deletion.
 #[test]
-fn the_rest_of_a_deleted_slice_is_freed_and_is_not_taken_for_damage() {
-    let dir = tempfile::tempdir().unwrap();
-    let (store, _) = open(dir.path());
-    (0..30).for_each(|number| store.put(id(number), &summed(number, 100_000), Cache::Bypass).unwrap());
-    let [deleted, flipped] = [2, 3].map(|number| store.location(id(number)).unwrap().offset());
-    drop(store);
-    let (path, len) = (segment(dir.path(), 1), record::room(100_000));
-    punch(&File::options().write(true).open(&path).unwrap(), deleted, ALIGN).unwrap();
-    flip(&path, flipped + 20);
-    for cut in [len - ALIGN, 0] {
+fn the_rest_of_a_deleted_slice_is_not_taken_for_damage() {
+    for flipped_byte in [0, 20, 32] {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, _) = open(dir.path());
+        (0..12).for_each(|number| store.put(id(number), &summed(number, 100_000), Cache::Bypass).unwrap());
+        let [deleted, flipped] = [2, 3].map(|number| store.location(id(number)).unwrap().offset());
+        drop(store);
+        let path = segment(dir.path(), 1);
+        punch(&File::options().write(true).open(&path).unwrap(), deleted, ALIGN).unwrap();
+        flip(&path, flipped + flipped_byte);
         let (_, report) = open(dir.path());
-        let damaged = vec![DamagedRange { path: path.clone(), offset: flipped, len }];
-        assert_eq!((report.slices, report.cut_without_header, report.damaged), (28, cut, damaged));
+        let damaged = DamagedRange { path, offset: flipped, len: record::room(100_000) };
+        assert_eq!((report.slices, report.damaged), (10, vec![damaged]));
     }
 }
 
