@@ -5,7 +5,9 @@
 //! look like any `chown`. So the mount recognizes such a file by the way it was made, and sets its capabilities and its
 //! mode again before it replies.
 //!
-//! Invariant: only those privileges come back that root gave to a file that root has just made in this way.
+//! Invariants:
+//! * the mount restores only privileges that root gave to a file that root has just made in this way;
+//! * others could write the file between these steps, so it gets no privilege that one of its writers lacks.
 
 use super::answer::{self, Refuse};
 use super::calls::change;
@@ -21,7 +23,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 /// The most copies that are remembered. A copy that fails stays here until newer ones take its place.
 const COPIES_MAX: usize = 1024;
 const CAPABILITY: &[u8] = b"security.capability";
-const SETUID_OR_SETGID: u16 = 0o6000;
+const SETUID: u16 = 0o4000;
+const SETGID: u16 = 0o2000;
+const OTHERS_WRITE: u16 = 0o022;
 
 /// The copies that have not got their owner yet.
 #[derive(Default)]
@@ -33,9 +37,26 @@ struct CopyUp {
     mode: u16,
 }
 
+impl CopyUp {
+    /// Returns the calls that bring the privileges back after this change of the owner.
+    fn restore(mut self, chown: &SetAttr) -> VecDeque<Call> {
+        if chown.uid.is_some_and(|owner| owner != 0) {
+            (self.capability, self.mode) = (None, self.mode & !SETGID);
+        }
+        let is_privileged = self.capability.is_some() || self.mode & (SETUID | SETGID) != 0;
+        if !is_privileged || self.mode & OTHERS_WRITE != 0 {
+            return VecDeque::new();
+        }
+        let chmod = SetAttr { mode: Some(self.mode), uid: None, gid: None, size: None, ..chown.clone() };
+        self.capability.map(change).into_iter().chain([change(chmod)]).collect()
+    }
+}
+
 /// Whether a request looks like the first one of a copy: root makes a file such as `#1f`, without any permissions.
 pub(super) fn begins_copy(who: Who, mknod: &Mknod) -> bool {
-    let is_temporary = matches!(mknod.name.as_bytes(), [b'#', number @ ..] if number.iter().all(u8::is_ascii_hexdigit));
+    let is_number =
+        |digits: &[u8]| !digits.is_empty() && digits.iter().all(|digit| b"0123456789abcdef".contains(digit));
+    let is_temporary = mknod.name.as_bytes().strip_prefix(b"#").is_some_and(is_number);
     is_temporary && (who.uid, mknod.kind, mknod.mode) == (0, Kind::File, 0)
 }
 
@@ -72,12 +93,7 @@ impl CopyUps {
         if let (Some(mode), Some(copy)) = (set.mode, copies.get_mut(&set.ino)) {
             copy.mode = mode;
         }
-        let owned = set.uid.or(set.gid).and_then(|_| copies.remove(&set.ino));
-        let Some(copy) = owned.filter(|copy| copy.capability.is_some() || copy.mode & SETUID_OR_SETGID != 0) else {
-            return VecDeque::new();
-        };
-        let chmod = SetAttr { mode: Some(copy.mode), uid: None, gid: None, size: None, ..set.clone() };
-        copy.capability.map(change).into_iter().chain([change(chmod)]).collect()
+        set.uid.or(set.gid).and_then(|_| copies.remove(&set.ino)).map(|copy| copy.restore(set)).unwrap_or_default()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Ino, CopyUp>> {
