@@ -10,12 +10,13 @@ use super::convert::{
 };
 use super::lock_kind::fcntl_kind;
 use super::sizes::{Use, Written};
-use super::{Adapter, Caller, Kept, OnDone, copy_ups, features, listing};
+use super::{Adapter, Caller, Kept, OnDone, copy_ups, features, listing, origins};
 use baton_core::limits::COPY_MAX;
 use baton_core::meta::Answer;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
 use baton_core::mount::{Call, Done};
+use baton_core::types::Errno;
 use bytes::Bytes;
 use fuser::{
     CopyFileRangeFlags, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, Forget, INodeNo, IoctlFlags,
@@ -51,6 +52,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
     /// detach everything that is mounted on that name. A mount without root's rights has to ask as the program.
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let lookup = match lookup_name(name) {
+            Ok(LookupName::Dot) if origins::is_sought_by(request.pid()) => return reply.refuse(Errno::ESTALE),
             Ok(name) => self.root.lookup(parent, name),
             Err(errno) => return reply.refuse(errno),
         };

@@ -7,18 +7,10 @@
 
 use super::procfs::{self, Syscall};
 use baton_core::meta::locks::LockKind;
-use std::time::Duration;
-
-/// The longest time to wait until the thread sleeps. A thread that has just asked may still be on its way to sleep.
-const FALLS_ASLEEP: Duration = Duration::from_secs(1);
 
 /// Returns the kind of lock for which this thread waits.
 pub(super) fn fcntl_kind(thread: u32) -> LockKind {
-    let look = || match procfs::read(thread, "syscall") {
-        Some(shown) => (shown.trim_end() != "running").then(|| kind_of(&shown)),
-        None => Some(LockKind::Unknown),
-    };
-    procfs::poll(FALLS_ASLEEP, look).unwrap_or(LockKind::Unknown)
+    procfs::syscall_once_asleep(thread).map_or(LockKind::Unknown, |shown| kind_of(&shown))
 }
 
 /// Returns the kind of lock that a thread's system call asks for. On other architectures the numbers below mean other

@@ -10,8 +10,9 @@
 //! ```
 //!
 //! Invariants:
-//! * A FUSE thread waits only for memory ([`room`]) and, for a moment, to see the kind of a lock ([`lock_kind`]). A
-//!   request that takes long occupies memory, not a thread. Between requests, it may poll or rest ([`polling`]).
+//! * A FUSE thread waits only for memory ([`room`]) and, for a moment, to see the kind of a lock ([`lock_kind`]) or the
+//!   user of a handle ([`origins`]). A request that takes long occupies memory, not a thread. Between requests, it may
+//!   poll or rest ([`polling`]).
 //! * Nothing is cached here between requests. The kernel caches names, attributes and pages only while the mount has
 //!   copies ([`Kept`]). Every other answer may be used only once ([`convert::KEPT`]), and other files are opened for
 //!   direct I/O. So after a change on one mount, the next request on any mount sees it.
@@ -47,6 +48,7 @@ mod mounted;
 mod mountinfo;
 mod moves;
 mod options;
+mod origins;
 mod polling;
 mod procfs;
 mod refresh;

@@ -8,6 +8,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 const LOOK_AGAIN: Duration = Duration::from_micros(20);
+/// The longest time to wait until a thread sleeps. A thread that has just asked may still be on its way to sleep.
+const FALLS_ASLEEP: Duration = Duration::from_secs(1);
 
 /// The system call in which a thread sleeps.
 pub(super) struct Syscall {
@@ -29,6 +31,12 @@ impl Syscall {
 /// Returns the first argument of the system call in which a thread sleeps.
 pub(super) fn first_argument(thread: u32) -> Option<u32> {
     Some(Syscall::parse(&read(thread, "syscall")?)?.arguments[0])
+}
+
+/// Waits until a thread that has made a request sleeps, and returns the beginning of its `syscall` file.
+pub(super) fn syscall_once_asleep(thread: u32) -> Option<String> {
+    let is_asleep = |shown: &Option<String>| shown.as_ref().is_none_or(|shown| shown.trim_end() != "running");
+    poll(FALLS_ASLEEP, || Some(read(thread, "syscall")).filter(is_asleep))?
 }
 
 /// Returns the beginning of one of a thread's files, with as few system calls as possible.

@@ -4,10 +4,10 @@
 
 use crate::sh;
 use crate::support::{Fs, InMemory};
-use rustix::fs::XattrFlags;
+use rustix::fs::{XattrFlags, getxattr, setxattr};
 use std::fs::{self, Permissions};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -161,32 +161,64 @@ fn for_overlays() -> Option<Fs> {
 }
 
 #[test]
-fn a_program_keeps_its_privileges_when_overlayfs_copies_it_up_and_loses_them_with_a_new_owner() {
+fn overlayfs_copies_a_program_up_with_the_privileges_that_no_writer_of_it_lacks() {
     let Some(fs) = for_overlays() else { return };
     let folder = tempfile::tempdir().unwrap();
     let lower = folder.path().join("lower");
     fs::create_dir(&lower).unwrap();
-    let programs = [("touched", 0o4755), ("moved", 0o2755), ("capable", 0o755), ("given", 0o6755)];
+    // Each program has an owner, a mode and a capability. The last columns are its mode and its capability afterwards.
+    let programs = [
+        ("touched", 0, 0o4755, 0o4755, true),
+        ("moved", 0, 0o2755, 0o2755, true),
+        ("plain", 0, 0o755, 0o755, true),
+        ("given", 0, 0o6755, 0o755, false),
+        ("writable", 0, 0o6775, 0o775, false),
+        ("users", 5, 0o6755, 0o4755, false),
+    ];
     // CAP_NET_RAW, as `setcap` writes it.
     let capability = [0x0200_0001_u32, 1 << 13, 0, 0, 0].map(u32::to_le_bytes).concat();
-    for (name, mode) in programs {
-        fs::write(lower.join(name), "program").unwrap();
-        std::os::unix::fs::chown(lower.join(name), Some(5), Some(6)).unwrap();
-        fs::set_permissions(lower.join(name), Permissions::from_mode(mode)).unwrap();
-        rustix::fs::setxattr(lower.join(name), "security.capability", &capability, XattrFlags::empty()).unwrap();
+    for (name, owner, mode, ..) in programs {
+        let program = lower.join(name);
+        fs::write(&program, "program").unwrap();
+        chown(&program, Some(owner), Some(6)).unwrap();
+        fs::set_permissions(&program, Permissions::from_mode(mode)).unwrap();
+        setxattr(&program, "security.capability", &capability, XattrFlags::empty()).unwrap();
     }
-    for more in ["", ",metacopy=on"] {
+    fs::hard_link(lower.join("touched"), lower.join("link")).unwrap();
+    for more in ["", ",metacopy=on", ",index=on"] {
         let script = format!(
             "d={}; mkdir -p $d/merged upper work
              unshare -m sh -ec \"mount -t overlay none -o lowerdir=$d/lower,upperdir=upper,workdir=work{more} $d/merged
-             cd $d/merged; touch touched capable; mv moved away; chown 7:8 given; stat -c '%a %u' touched away capable given\"",
+             cd $d/merged; touch touched plain writable users; mv moved away; mv away moved; chown 7:8 given\"",
             folder.path().display()
         );
-        assert_eq!(sh(&fs, &script), "4755 5\n2755 5\n755 5\n755 7\n", "with the options{more}");
-        let is_capable =
-            |name| rustix::fs::getxattr(fs.path("upper").join(name), "security.capability", &mut [0; 64][..]).is_ok();
-        assert_eq!(["touched", "away", "capable", "given"].map(is_capable), [true, true, true, false]);
+        sh(&fs, &script);
+        for (name, _, _, mode, is_capable) in programs {
+            let copy = fs.path("upper").join(name);
+            let found = fs::metadata(&copy).unwrap().permissions().mode() & 0o7777;
+            let capability = getxattr(&copy, "security.capability", &mut [0; 64][..]);
+            assert_eq!((found, capability.is_ok()), (mode, is_capable), "{name}, with the options{more}");
+        }
         sh(&fs, "rm -rf upper work");
+    }
+}
+
+/// The second mount's kernel has never seen the lower file, as after a reboot.
+#[test]
+fn an_overlay_with_all_its_folders_in_the_tree_moves_to_another_mount() {
+    let Some(_) = for_overlays() else { return };
+    let merged = tempfile::tempdir().unwrap();
+    for more in ["", ",index=on", ",metacopy=on"] {
+        let tree = Arc::new(InMemory::new());
+        let [first, second] = [(); 2].map(|()| Fs::of(tree.clone()));
+        let in_overlay = |fs: &Fs, script: &str| {
+            let (at, folders) = (merged.path().display(), "lowerdir=lower,upperdir=upper,workdir=work");
+            sh(fs, &format!("unshare -m sh -ec 'mount -t overlay none -o {folders}{more} {at}; cd {at}; {script}'"))
+        };
+        sh(&first, "mkdir lower upper work; echo old > lower/file; echo same > lower/touched");
+        in_overlay(&first, "echo new >> file; touch touched");
+        let seen = in_overlay(&second, "cat file touched file touched; rm file; ls");
+        assert_eq!(seen, "old\nnew\nsame\n".repeat(2) + "touched\n", "with the options{more}");
     }
 }
 
