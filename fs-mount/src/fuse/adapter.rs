@@ -19,18 +19,15 @@ use baton_core::mount::{Call, Done};
 use baton_core::types::Errno;
 use bytes::Bytes;
 use fuser::{
-    CopyFileRangeFlags, FallocateFlags, FileHandle, FileType, Filesystem, FopenFlags, Forget, INodeNo, IoctlFlags,
-    KernelConfig, LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCopyFileRange, ReplyCreate,
-    ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek,
-    ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr, Request, RequestId, SecurityContext, Whence, WriteFlags,
-    XattrFlags,
+    CopyFileRangeFlags, FallocateFlags, FileHandle, FileType, Filesystem, Forget, INodeNo, IoctlFlags, KernelConfig,
+    LockOwner, LockType, Mode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCopyFileRange, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyLock, ReplyLseek, ReplyOpen,
+    ReplyStatfs, ReplyWrite, ReplyXattr, Request, RequestId, SecurityContext, Whence, WriteFlags, XattrFlags,
 };
 use std::ffi::OsStr;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-/// The handle with which the mount opens its own top folder. It reads nothing there, and as a guest it may lack the right.
-const OWN_HANDLE: FileHandle = FileHandle(u64::MAX);
 /// The range of an `flock`, as the kernel gives it.
 const WHOLE_FILE: (u64, u64) = (0, i64::MAX as u64);
 
@@ -374,9 +371,6 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn opendir(&self, request: &Request, number: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        if self.inodes.is_own(request.pid()) {
-            return reply.opened(OWN_HANDLE, FopenFlags::empty());
-        }
         let call = Call::Open { ino: self.root.ino(number), read: true, write: false, exec: false };
         self.carry(request, Ok(call), reply, answer::opened_dir);
     }
@@ -392,9 +386,6 @@ impl<C: Caller> Filesystem for Adapter<C> {
     }
 
     fn releasedir(&self, request: &Request, _number: INodeNo, fh: FileHandle, _flags: OpenFlags, reply: ReplyEmpty) {
-        if fh == OWN_HANDLE {
-            return reply.ok();
-        }
         self.carry(request, Ok(Call::Release(answer::handle(fh))), reply, answer::empty);
     }
 

@@ -9,7 +9,8 @@ use baton_core::types::{Attr, Ino};
 use fuser::{Generation, INodeNo};
 use nix::libc;
 use rustix::fs::{AtFlags, Mode, OFlags, StatxFlags, open, statx};
-use rustix::thread::{CapabilitySet, capabilities};
+use rustix::process::{chdir, fchdir};
+use rustix::thread::{CapabilitySet, UnshareFlags, capabilities, unshare_unsafe};
 use std::collections::BTreeSet;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::path::PathBuf;
@@ -82,9 +83,10 @@ impl Inodes {
     }
 
     /// Opens any object by its handle. This needs `CAP_DAC_READ_SEARCH`, and asks the mount about its top folder.
+    /// It changes the current directory, so it needs a thread [of its own](Self::on_thread).
     pub(super) fn open(&self, ino: Ino) -> io::Result<Inode> {
         let (mount_point, _) = self.place.get().ok_or(io::ErrorKind::NotFound)?;
-        let top = open(mount_point, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        let top = open(mount_point, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
         // The kernel may not have heard the true number of a mounted sub-folder.
         if !self.stands_for(&top, self.root.0) && !self.stands_for(&top, Ino::ROOT) {
             return Err(io::Error::other("the mount is no longer at its mount point"));
@@ -157,18 +159,26 @@ pub(super) fn this_thread() -> u32 {
 
 /// Opens an object of the FUSE mount that has this folder. The handle's format is fixed, because NFS clients keep
 /// handles across a server's upgrade.
-#[expect(unsafe_code, reason = "neither rustix nor nix has this call")]
+///
+/// The call takes an open folder or the current one. Opening the folder could wait for a scanner that uses fanotify, and
+/// the scanner may be waiting for this thread. So the folder becomes this thread's current one for a moment.
+#[expect(unsafe_code, reason = "neither rustix nor nix can open a handle, and `unshare` has unsafe flags")]
 fn open_by_handle(folder: &OwnedFd, INodeNo(number): INodeNo, generation: Generation) -> io::Result<OwnedFd> {
     const FILEID_INO64_GEN: u32 = 0x81;
     const BYTES: u32 = 12;
     let mut handle = [BYTES, FILEID_INO64_GEN, (number >> 32) as u32, number as u32, generation.0 as u32];
     let flags = libc::O_PATH | libc::O_CLOEXEC;
+    // SAFETY: the thread goes on sharing its descriptors.
+    unsafe { unshare_unsafe(UnshareFlags::FS) }?;
+    fchdir(folder)?;
     // SAFETY: the array is a `struct file_handle` with as many bytes as it declares.
-    match unsafe { libc::open_by_handle_at(folder.as_raw_fd(), handle.as_mut_ptr().cast(), flags) } {
+    let opened = match unsafe { libc::open_by_handle_at(libc::AT_FDCWD, handle.as_mut_ptr().cast(), flags) } {
         -1 => Err(io::Error::last_os_error()),
         // SAFETY: the descriptor is new, so nobody else owns it.
         descriptor => Ok(unsafe { OwnedFd::from_raw_fd(descriptor) }),
-    }
+    };
+    chdir("/")?;
+    opened
 }
 
 /// Whether a descriptor may stand for this file. This touches no other file system, which might hang. Linux shows the

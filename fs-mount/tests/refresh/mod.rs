@@ -8,7 +8,9 @@ use baton_core::meta::{Answer, Query};
 use baton_core::mount::{Call, Done};
 use baton_core::types::Ino;
 use baton_fs_mount::fuse::{Caller, Device, Kernel, MountOptions, OnDone, Root, Who, status_field};
+use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::fs::{AtFlags, StatxFlags, copy_file_range, statx};
+use rustix::io::Errno;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -135,6 +137,18 @@ fn only_the_first_look_after_a_change_elsewhere_costs_a_refresh() {
     sh(&elsewhere, "chmod 755 dir");
     assert!(refreshes("cat dir/file"));
     assert!(!refreshes("cat dir/file"));
+}
+
+/// A virus scanner holds each `open` until it has looked at the object. It may be the program that waits for the refresh.
+#[test]
+fn a_refresh_opens_nothing() {
+    let Some((here, elsewhere, caller)) = mounts() else { return };
+    let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
+    inotify::add_watch(&events, here.root(), WatchFlags::OPEN).unwrap();
+    sh(&elsewhere, "chmod 700 dir");
+    here.path("dir/file").metadata().unwrap();
+    assert!(!caller.own_calls.lock().unwrap().is_empty(), "there was no refresh");
+    assert_eq!(rustix::io::read(&events, &mut [0; 256]), Err(Errno::AGAIN));
 }
 
 #[test]
