@@ -62,7 +62,8 @@ pub use store::{Fault, Memory, Run, Stop, Store};
 pub use touched::{changed, object_of};
 pub use txn::Txn;
 pub(crate) use txn::overlay;
-pub use value::{Content, Entry, Extent, Inode, Key, SliceInfo, Value, Volume};
+pub use value::{Content, Entry, Extent, Inode, Key, S_ISGID, S_ISUID, SliceInfo, Value, Volume};
+pub use xattr::CAPABILITY;
 
 use crate::types::{Owner, Stamp};
 

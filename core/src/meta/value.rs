@@ -200,8 +200,8 @@ impl Inode {
     }
 }
 
-pub(super) const S_ISUID: u16 = 0o4000;
-pub(super) const S_ISGID: u16 = 0o2000;
+pub const S_ISUID: u16 = 0o4000;
+pub const S_ISGID: u16 = 0o2000;
 pub(super) const S_ISVTX: u16 = 0o1000;
 pub(super) const S_IXGRP: u16 = 0o010;
 /// Permission bits with setuid, setgid and sticky.

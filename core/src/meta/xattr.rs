@@ -12,7 +12,7 @@ use crate::types::{Cred, Errno, Ino, Kind, XattrName};
 use bytes::Bytes;
 
 /// The attribute that gives a program capabilities.
-pub(crate) const CAPABILITY: &[u8] = b"security.capability";
+pub const CAPABILITY: &[u8] = b"security.capability";
 
 pub(super) fn may_read(inode: &Inode, name: &XattrName, cred: &Cred) -> Run<()> {
     if name.is_in("system.") {

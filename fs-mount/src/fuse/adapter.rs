@@ -49,7 +49,9 @@ impl<C: Caller> Filesystem for Adapter<C> {
     /// detach everything that is mounted on that name. A mount without root's rights has to ask as the program.
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let lookup = match lookup_name(name) {
-            Ok(LookupName::Dot) if origins::is_sought_by(request.pid()) => return reply.refuse(Errno::ESTALE),
+            Ok(LookupName::Dot) if !self.inodes.is_own(request.pid()) && origins::is_sought_by(request.pid()) => {
+                return reply.refuse(Errno::ESTALE);
+            }
             Ok(name) => self.root.lookup(parent, name),
             Err(errno) => return reply.refuse(errno),
         };
@@ -114,11 +116,8 @@ impl<C: Caller> Filesystem for Adapter<C> {
             mtime: mtime.map(set_time),
             opened: size.is_some() && fh.is_some(),
         };
-        let (caller, who) = (self.caller.clone(), who(request));
-        let later = self.copy_ups.calls_after(who, &op);
-        self.carry(request, Ok(change(op)), reply, move |reply, done| {
-            copy_ups::finish(&caller, who, later, reply, done)
-        });
+        let finish = self.then(request, self.copy_ups.calls_after(who(request), &op), answer::attr);
+        self.carry(request, Ok(change(op)), reply, finish);
     }
 
     fn readlink(&self, request: &Request, number: INodeNo, reply: ReplyData) {

@@ -9,22 +9,18 @@
 //! * the mount restores only privileges that root gave to a file that root has just made in this way;
 //! * others could write the file between these steps, so it gets no privilege that one of its writers lacks.
 
-use super::answer::{self, Refuse};
+use super::Who;
 use super::calls::change;
-use super::{Caller, Who};
 use crate::poison::unpoisoned;
 use baton_core::meta::ops::{Mknod, SetAttr, SetXattr};
-use baton_core::mount::{Call, Done};
+use baton_core::meta::{CAPABILITY, S_ISGID, S_ISUID};
+use baton_core::mount::Call;
 use baton_core::types::{Ino, Kind, Name};
-use fuser::ReplyAttr;
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
 
 /// The most copies that are remembered. A copy that fails stays here until newer ones take its place.
 const COPIES_MAX: usize = 1024;
-const CAPABILITY: &[u8] = b"security.capability";
-const SETUID: u16 = 0o4000;
-const SETGID: u16 = 0o2000;
 const OTHERS_WRITE: u16 = 0o022;
 
 /// The copies that have not got their owner yet.
@@ -39,13 +35,13 @@ struct CopyUp {
 
 impl CopyUp {
     /// Returns the calls that bring the privileges back after this change of the owner.
-    fn restore(mut self, chown: &SetAttr) -> VecDeque<Call> {
+    fn restore(mut self, chown: &SetAttr) -> Vec<Call> {
         if chown.uid.is_some_and(|owner| owner != 0) {
-            (self.capability, self.mode) = (None, self.mode & !SETGID);
+            (self.capability, self.mode) = (None, self.mode & !S_ISGID);
         }
-        let is_privileged = self.capability.is_some() || self.mode & (SETUID | SETGID) != 0;
+        let is_privileged = self.capability.is_some() || self.mode & (S_ISUID | S_ISGID) != 0;
         if !is_privileged || self.mode & OTHERS_WRITE != 0 {
-            return VecDeque::new();
+            return Vec::new();
         }
         let chmod = SetAttr { mode: Some(self.mode), uid: None, gid: None, size: None, ..chown.clone() };
         self.capability.map(change).into_iter().chain([change(chmod)]).collect()
@@ -85,9 +81,9 @@ impl CopyUps {
     }
 
     /// Notes a change of attributes, and returns the calls that have to follow it. The last one answers with attributes.
-    pub(super) fn calls_after(&self, who: Who, set: &SetAttr) -> VecDeque<Call> {
+    pub(super) fn calls_after(&self, who: Who, set: &SetAttr) -> Vec<Call> {
         if who.uid != 0 {
-            return VecDeque::new();
+            return Vec::new();
         }
         let mut copies = self.lock();
         if let (Some(mode), Some(copy)) = (set.mode, copies.get_mut(&set.ino)) {
@@ -99,15 +95,4 @@ impl CopyUps {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Ino, CopyUp>> {
         unpoisoned(self.0.lock())
     }
-}
-
-/// Runs the calls that follow a change of attributes, one after the other, and replies with the last outcome.
-pub(super) fn finish<C: Caller>(caller: &Arc<C>, who: Who, mut calls: VecDeque<Call>, reply: ReplyAttr, done: Done) {
-    let Some(call) = calls.pop_front() else { return answer::attr(reply, done) };
-    let next = caller.clone();
-    let ended = move |result, _kept| match result {
-        Ok(done) => finish(&next, who, calls, reply, done),
-        Err(errno) => reply.refuse(errno),
-    };
-    caller.call(who, call, Box::new(ended));
 }

@@ -12,6 +12,7 @@ use super::refresh::Refresher;
 use super::room::Room;
 use super::sizes::{Sizes, Use};
 use super::{Caller, Kept, MountOptions, OnDone, Root, Who};
+use baton_core::meta::Answer;
 use baton_core::mount::{Call, Done};
 use baton_core::types::Errno;
 use fuser::{ReplyEmpty, Request};
@@ -134,22 +135,15 @@ impl<C: Caller> Adapter<C> {
         });
     }
 
-    /// Returns a `finish` that first runs one more call, and replies with its error if it fails.
-    pub(super) fn then<R: Refuse>(
+    /// Returns a `finish` that first runs more calls, one after the other, and replies with the error if one fails.
+    pub(super) fn then<R: Refuse, I: IntoIterator<Item = Call, IntoIter: Send + 'static>>(
         &self,
         request: &Request,
-        next: Option<Call>,
+        more: I,
         finish: fn(R, Done),
-    ) -> impl FnOnce(R, Done) + use<R, C> {
-        let (caller, who) = (self.caller.clone(), who(request));
-        move |reply, done| {
-            let Some(next) = next else { return finish(reply, done) };
-            let ended = move |result, _kept| match result {
-                Ok(_) => finish(reply, done),
-                Err(errno) => reply.refuse(errno),
-            };
-            caller.call(who, next, Box::new(ended));
-        }
+    ) -> impl FnOnce(R, Done) + use<R, I, C> {
+        let later = Later { refresher: self.refresher.clone(), who: who(request), calls: more.into_iter(), finish };
+        move |reply, done| later.run(reply, done)
     }
 
     /// Runs a call whose answer the kernel may cache. `finish` also sends the reply if the call fails.
@@ -169,5 +163,27 @@ impl<C: Caller> Adapter<C> {
             }
             Ok(call) => self.call(who(request), call, Box::new(move |result, kept| finish(reply, result, kept))),
         }
+    }
+}
+
+/// The calls that follow the first one of a request.
+struct Later<R, I> {
+    refresher: Arc<Refresher>,
+    who: Who,
+    calls: I,
+    finish: fn(R, Done),
+}
+
+impl<R: Refuse, I: Iterator<Item = Call> + Send + 'static> Later<R, I> {
+    /// Replies with the first call's outcome, unless a later call has answered with newer attributes.
+    fn run(mut self, reply: R, done: Done) {
+        let Some(call) = self.calls.next() else { return (self.finish)(reply, done) };
+        let (refresher, who) = (self.refresher.clone(), self.who);
+        let ended = move |result, _kept| match result {
+            Ok(newer @ Done::Answer(Answer::Attr(_))) => self.run(reply, newer),
+            Ok(_) => self.run(reply, done),
+            Err(errno) => reply.refuse(errno),
+        };
+        refresher.call(who, call, Box::new(ended));
     }
 }
