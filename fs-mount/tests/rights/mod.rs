@@ -151,21 +151,27 @@ fn a_file_is_opened_by_its_handle() {
     assert_eq!(python(&fs, &stale, &[&fs.path("a/b/f"), other.root()]), "Stale file handle");
 }
 
-/// Returns a new mount, if this process can mount an overlay on it.
-fn for_overlays() -> Option<Fs> {
-    if !fs::read_to_string("/proc/filesystems").is_ok_and(|known| known.contains("\toverlay\n")) {
+fn can_mount_overlays() -> bool {
+    let is_known = fs::read_to_string("/proc/filesystems").is_ok_and(|known| known.contains("\toverlay\n"));
+    if !is_known {
         eprintln!("SKIPPED: this kernel has no overlayfs");
-        return None;
     }
-    as_root()
+    is_known && is_root()
+}
+
+/// Runs a script in an overlay of `lower`, whose `upper` and `work` folders are on this mount.
+fn in_overlay(fs: &Fs, lower: &Path, options: &str, script: &str) -> String {
+    let merged = tempfile::tempdir().unwrap();
+    let (lower, at) = (lower.display(), merged.path().display());
+    let mount = format!("mount -t overlay none -o lowerdir={lower},upperdir=upper,workdir=work{options} {at}");
+    sh(fs, &format!("mkdir -p upper work; unshare -m sh -ec '{mount}; cd {at}; {script}'"))
 }
 
 #[test]
 fn overlayfs_copies_a_program_up_with_the_privileges_that_no_writer_of_it_lacks() {
-    let Some(fs) = for_overlays() else { return };
+    let Some(fs) = can_mount_overlays().then(Fs::new) else { return };
     let folder = tempfile::tempdir().unwrap();
-    let lower = folder.path().join("lower");
-    fs::create_dir(&lower).unwrap();
+    let lower = folder.path();
     // Each program has an owner, a mode and a capability. The last columns are its mode and its capability afterwards.
     let programs = [
         ("touched", 0, 0o4755, 0o4755, true),
@@ -186,13 +192,8 @@ fn overlayfs_copies_a_program_up_with_the_privileges_that_no_writer_of_it_lacks(
     }
     fs::hard_link(lower.join("touched"), lower.join("link")).unwrap();
     for more in ["", ",metacopy=on", ",index=on"] {
-        let script = format!(
-            "d={}; mkdir -p $d/merged upper work
-             unshare -m sh -ec \"mount -t overlay none -o lowerdir=$d/lower,upperdir=upper,workdir=work{more} $d/merged
-             cd $d/merged; touch touched plain writable users; mv moved away; mv away moved; chown 7:8 given\"",
-            folder.path().display()
-        );
-        sh(&fs, &script);
+        let script = "touch touched plain writable users; mv moved away; mv away moved; chown 7:8 given";
+        in_overlay(&fs, lower, more, script);
         for (name, _, _, mode, is_capable) in programs {
             let copy = fs.path("upper").join(name);
             let found = fs::metadata(&copy).unwrap().permissions().mode() & 0o7777;
@@ -206,18 +207,16 @@ fn overlayfs_copies_a_program_up_with_the_privileges_that_no_writer_of_it_lacks(
 /// The second mount's kernel has never seen the lower file, as after a reboot.
 #[test]
 fn an_overlay_with_all_its_folders_in_the_tree_moves_to_another_mount() {
-    let Some(_) = for_overlays() else { return };
-    let merged = tempfile::tempdir().unwrap();
+    if !can_mount_overlays() {
+        return;
+    }
     for more in ["", ",index=on", ",metacopy=on"] {
         let tree = Arc::new(InMemory::new());
         let [first, second] = [(); 2].map(|()| Fs::of(tree.clone()));
-        let in_overlay = |fs: &Fs, script: &str| {
-            let (at, folders) = (merged.path().display(), "lowerdir=lower,upperdir=upper,workdir=work");
-            sh(fs, &format!("unshare -m sh -ec 'mount -t overlay none -o {folders}{more} {at}; cd {at}; {script}'"))
-        };
-        sh(&first, "mkdir lower upper work; echo old > lower/file; echo same > lower/touched");
-        in_overlay(&first, "echo new >> file; touch touched");
-        let seen = in_overlay(&second, "cat file touched file touched; rm file; ls");
+        let lower = Path::new("lower");
+        sh(&first, "mkdir lower; echo old > lower/file; echo same > lower/touched");
+        in_overlay(&first, lower, more, "echo new >> file; touch touched");
+        let seen = in_overlay(&second, lower, more, "cat file touched file touched; rm file; ls");
         assert_eq!(seen, "old\nnew\nsame\n".repeat(2) + "touched\n", "with the options{more}");
     }
 }
@@ -225,24 +224,18 @@ fn an_overlay_with_all_its_folders_in_the_tree_moves_to_another_mount() {
 /// Containers use such a folder as the layer above their images.
 #[test]
 fn overlayfs_takes_a_folder_of_the_mount_as_its_upper_one() {
-    let Some(fs) = for_overlays() else { return };
-    let folder = tempfile::tempdir().unwrap();
+    let Some(fs) = can_mount_overlays().then(Fs::new) else { return };
+    let lower = tempfile::tempdir().unwrap();
+    fs::create_dir(lower.path().join("dir")).unwrap();
+    for name in ["file", "gone", "dir/in", "far"] {
+        fs::write(lower.path().join(name), "old\n").unwrap();
+    }
     for more in ["", ",userxattr"] {
-        let script = format!(
-            "d={}; mkdir -p $d/lower/dir $d/merged upper work
-             echo old > $d/lower/file; echo gone > $d/lower/gone; echo in > $d/lower/dir/in; echo far > $d/lower/far
-             mount -t overlay none -o lowerdir=$d/lower,upperdir=upper,workdir=work{more} $d/merged
-             cd $d/merged
-             echo new >> file; rm gone; mv far near; rm -r dir; mkdir dir; echo made > dir/made
-             cat file near dir/made; ls . dir
-             cd /; umount $d/merged; cat $d/lower/file; rm -rf $d/lower",
-            folder.path().display()
-        );
-        assert_eq!(
-            sh(&fs, &script),
-            "old\nnew\nfar\nmade\n.:\ndir\nfile\nnear\n\ndir:\nmade\nold\n",
-            "with the options{more}"
-        );
+        let script = "echo new >> file; rm gone; mv far near; rm -r dir; mkdir dir; echo made > dir/made
+                      cat file near dir/made; ls . dir";
+        let seen = in_overlay(&fs, lower.path(), more, script);
+        assert_eq!(seen, "old\nnew\nold\nmade\n.:\ndir\nfile\nnear\n\ndir:\nmade\n", "with the options{more}");
+        assert_eq!(fs::read(lower.path().join("file")).unwrap(), b"old\n");
         assert_eq!(sh(&fs, "stat -c '%F %t:%T' upper/gone upper/far"), "character special file 0:0\n".repeat(2));
         sh(&fs, "rm -rf upper work");
     }
