@@ -66,9 +66,14 @@ impl Contents {
         }
     }
 
+    /// Whether this node's disk has all pieces undamaged.
+    pub(super) fn are_whole(&self, node: &Path) -> bool {
+        self.pieces().all(|piece| find(node, piece).is_some())
+    }
+
     pub(super) fn wait_repaired(&self, node: &Path) {
         eventually("good replicas of all damaged pieces are on the disk", Duration::from_secs(60), || {
-            self.pieces().all(|piece| find(node, piece).is_some()).then_some(())
+            self.are_whole(node).then_some(())
         });
     }
 }

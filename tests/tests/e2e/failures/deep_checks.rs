@@ -9,14 +9,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Damages the replicas of a follower in a sound cluster, until `finds_damage` says that its check has found that.
-/// The node's own scrub may be faster than one check, but not than each. Returns that follower.
+/// A check may find nothing only if the node has repaired everything by itself before the check ends. Returns that
+/// follower.
 fn damage_follower(cluster: &Cluster, finds_damage: impl Fn(u64) -> bool) -> (u64, Contents) {
     let contents = Contents::write(&cluster.mount());
     eventually("a deep check finds nothing", Duration::from_secs(30), || cluster.deep_check(&[]).ok());
     let victim = cluster.follower();
     let is_found = (0..3).any(|_| {
         contents.damage(cluster.data(victim));
-        finds_damage(victim)
+        let is_found = finds_damage(victim);
+        assert!(is_found || contents.are_whole(cluster.data(victim)), "a check has missed the damage");
+        is_found
     });
     assert!(is_found, "no check has found the damage");
     (victim, contents)
