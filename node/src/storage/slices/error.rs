@@ -1,6 +1,8 @@
+use super::files::is_unreadable;
 use crate::storage::error::no_room;
 use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
+use rustix::io::Errno;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
@@ -59,5 +61,24 @@ impl fmt::Display for Part {
             Part::Sector => f.write_str("a sector"),
             Part::Segment => f.write_str("its segment"),
         }
+    }
+}
+
+/// Returns the part whose damage this error proves, or the error. A program's read goes by this rule, because it ends
+/// with EIO if all replicas are damaged, and waits after any other error.
+pub(super) fn certain_damage(error: io::Error) -> io::Result<Part> {
+    match error.kind() {
+        io::ErrorKind::NotFound => Ok(Part::Segment),
+        _ if is_unreadable(&error) => Ok(Part::Sector),
+        _ => Err(error),
+    }
+}
+
+/// Takes any error for damage, unless this process lacks descriptors or memory. A check goes by this rule, because a
+/// replica that cannot be read protects nothing, whatever the reason is.
+pub(super) fn damage_unless_starved(error: io::Error) -> io::Result<Part> {
+    match Errno::from_io_error(&error) {
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
+        _ => certain_damage(error).or(Ok(Part::Sector)),
     }
 }

@@ -125,13 +125,16 @@ pub(super) fn read_cached(file: &File, len: usize, offset: u64) -> io::Result<Ve
     Ok(bytes)
 }
 
-/// Returns `None` if the disk has failed to read, as with a bad sector, or if the file system has found its own records
-/// damaged. Other errors say nothing about the bytes.
+/// Whether the disk has failed to read, as with a bad sector, or the file system has found its own records damaged.
+/// Other errors say nothing about the bytes.
+pub(super) fn is_unreadable(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
+}
+
+/// Returns `None` for an error that [`is_unreadable`].
 pub(super) fn if_readable<T>(read: io::Result<T>) -> io::Result<Option<T>> {
     match read {
-        Err(error) if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG)) => {
-            Ok(None)
-        }
+        Err(error) if is_unreadable(&error) => Ok(None),
         read => read.map(Some),
     }
 }

@@ -40,8 +40,9 @@ pub(crate) use buffers::Buffer;
 use buffers::Buffers;
 pub use direct::Cache;
 use direct::{DIRECT_MIN, Recent};
+use error::certain_damage;
 pub use error::{Part, SliceError};
-use files::{Files, if_readable, punch, read_cached, read_up_to};
+use files::{Files, punch, read_cached, read_up_to};
 use index::Index;
 pub use index::Stats;
 use location::Location;
@@ -163,11 +164,7 @@ impl SliceStore {
         }
         let read =
             self.files.get(location.segment).and_then(|file| read_record(read_up_to, &file, id, location, at, len));
-        let read = match if_readable(read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Err(Part::Segment)),
-            read => read.map(|read| read.unwrap_or(Err(Part::Sector))),
-        };
-        self.judge(id, location, read)
+        self.judge(id, location, read.or_else(|error| certain_damage(error).map(Err)))
     }
 
     /// Returns the bytes of a read from this location, or the reason for its failure. Notes damage.

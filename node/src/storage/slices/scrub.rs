@@ -2,15 +2,13 @@
 
 use super::SliceStore;
 use super::direct;
-use super::error::{Part, SliceError};
+use super::error::{SliceError, damage_unless_starved};
 use super::files::{drop_pages, read_up_to};
 use super::read::read_record;
 use super::record::{self, HEADER_MAX};
 use crate::unpoisoned::unpoisoned;
 use baton_core::types::SliceId;
 use baton_proto::Summed;
-use rustix::io::Errno;
-use std::io;
 
 /// The position at which a scrub continues. The default is the beginning. A node starts at [`SliceStore::anywhere`],
 /// because its process may end before the scrub has read all slices.
@@ -84,13 +82,6 @@ impl SliceStore {
             drop_pages(&file, location.offset(), HEADER_MAX as u64 + record::room(location.len));
             read_record(read_up_to, &file, id, location, 0, location.len)
         });
-        self.judge(id, location, read.or_else(as_damage))
-    }
-}
-
-fn as_damage(error: io::Error) -> io::Result<Result<Summed, Part>> {
-    match Errno::from_io_error(&error) {
-        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
-        _ => Ok(Err(Part::Sector)),
+        self.judge(id, location, read.or_else(|error| damage_unless_starved(error).map(Err)))
     }
 }
