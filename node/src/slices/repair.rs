@@ -181,7 +181,8 @@ impl Repair {
 /// Makes a replica here, and reports it if the cluster does not expect it.
 async fn fetch(slices: Arc<Slices>, own: Arc<OwnSlices>, events: Events, order: Replication) -> Made {
     let Replication { id, len, nodes, .. } = &order;
-    if own.is_good(*id) {
+    // The cluster may drop another replica for this one, which nobody has read since the start.
+    if own.is_good(*id) && own.checksum(*id, *len).await.is_ok() {
         tell(&events, &order);
         return Made::Known;
     }
@@ -189,7 +190,7 @@ async fn fetch(slices: Arc<Slices>, own: Arc<OwnSlices>, events: Events, order: 
     match slices.replicate_here(*id, *len, nodes).await {
         Ok(()) => {
             if was_damaged {
-                tracing::warn!(slice = %id, "a damaged slice was replaced from another node's replica");
+                tracing::warn!(slice = %id, "a damaged slice was replaced with the help of other nodes");
             }
             tell(&events, &order);
             Made::Replica
