@@ -69,11 +69,12 @@ pub(super) fn open(config: &NodeConfig) -> Result<Opened, NodeError> {
             "{path} cannot be read; this node fetches its slices again from the others. Check the file system"
         );
     }
-    if !report.cut.is_empty() || report.cut_without_header > 0 {
+    if !report.cut.is_empty() || !report.partly_good.is_empty() || report.cut_without_header > 0 {
         tracing::warn!(
-            slices = ?report.cut,
+            dropped = ?report.cut,
+            partly_good = ?report.partly_good,
             bytes_without_header = report.cut_without_header,
-            "dropped slices that were half deleted, torn by a crash, or damaged; this node fetches again those that files still need"
+            "found slices that were half deleted, torn by a crash, or damaged; this node fetches again those that files still need"
         );
     }
     Ok(Opened { folder, log, recovered, state, slices })

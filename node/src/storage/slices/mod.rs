@@ -14,10 +14,11 @@
 //! * every byte that is read was checked against its block's checksum;
 //! * room is never written twice, except after the newest segment's last record. So a location from the index belongs
 //!   to its slice until the slice is deleted, and reading needs no lock;
-//! * a damaged slice is known as damaged until it is deleted or stored again ([`SliceStore::is_good`]);
-//! * a crash can tear only records that were not acknowledged, all of them in the newest segment; the next start cuts
-//!   them off. A crash can also undo a delete. If a slice has two records, the later one counts, because it replaced
-//!   the other.
+//! * a slice that was found damaged counts as damaged until it is deleted or stored again, or the process ends
+//!   ([`SliceStore::is_good`]);
+//! * a crash can tear only records that were not acknowledged, all of them in the newest segment; the next start finds
+//!   them. A crash can also undo a delete. If a slice has two records, the later one counts unless it is torn, because
+//!   it replaced the other.
 
 mod buffers;
 mod direct;
@@ -85,7 +86,7 @@ impl SliceStore {
         let tail = Tail::new(files.clone(), segment_bytes, live, end).map_err(SliceError::io("open", dir))?;
         let buffers = |count| Buffers::new(count).map_err(SliceError::io("reserve memory for", dir));
         let (reads, arrivals) = (buffers(direct::READS_MAX)?, buffers(direct::ARRIVALS_MAX)?);
-        let (damaged, recent) = Default::default();
+        let (damaged, recent) = (Mutex::new(report.partly_good.clone()), Mutex::default());
         Ok((SliceStore { files, index: RwLock::new(index), damaged, recent, reads, arrivals, tail }, report))
     }
 

@@ -64,7 +64,7 @@ fn summed_part(header: &Header, first: usize, blocks: &Bytes, part: Range<usize>
 }
 
 /// Returns the first block that does not match its sum or was not read whole. `blocks` begins with number `first`.
-pub(super) fn damaged_block(header: &Header, first: usize, blocks: &[u8], expected: usize) -> Option<u32> {
+fn damaged_block(header: &Header, first: usize, blocks: &[u8], expected: usize) -> Option<u32> {
     let mut sums = header.sums[first..].iter();
     let number = blocks.chunks(BLOCK).position(|block| sums.next() != Some(&crc32c(block)));
     let cut = (blocks.len() < expected).then_some(blocks.len() / BLOCK);

@@ -1,9 +1,10 @@
 //! Builds the index when the store is opened.
 //!
 //! Only headers are read: damage to a record's data is found when the record is read or scrubbed. In the newest
-//! segment, a crash may have torn records that were never acknowledged. So the data is checked there, too, and torn
-//! records are removed. A kill may also have interrupted a deletion, which frees the header first. So data that follows
-//! a hole is not reported as damage.
+//! segment, a crash may have torn records that were never acknowledged. So the data is checked there, too. A torn record
+//! looks like a damaged one, whose other blocks may be the last good ones. So only a record without any good block is
+//! removed. A kill may also have interrupted a deletion, which frees the header first. So data that follows a hole is
+//! not reported as damage.
 //!
 //! The disk may refuse to read a range: it has a bad sector, or a sync has failed there. The store does without the
 //! slices in that range. Their segment is neither cut, continued nor removed, because a later start may be able to read
@@ -14,12 +15,12 @@ use super::error::SliceError;
 use super::files::{Files, if_readable, punch, read_up_to};
 use super::index::Index;
 use super::location::{ALIGN, Location};
-use super::read::damaged_block;
-use super::record::{self, HEADER_MAX, Header};
+use super::record::{self, BLOCK, HEADER_MAX, Header};
 use crate::storage::sync_and_uncache;
 use baton_core::types::SliceId;
+use baton_proto::checksum::crc32c;
 use rustix::fs::{SeekFrom, seek};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
@@ -31,9 +32,11 @@ pub struct OpenReport {
     pub slices: usize,
     pub bytes: u64,
     pub segments: usize,
-    /// Slices that were removed from the newest segment, because their data was torn. If there was no crash before this
-    /// start, the disk has damaged them.
+    /// Slices whose records were removed from the newest segment, because their data was torn. If there was no crash
+    /// before this start, the disk has damaged them.
     pub cut: Vec<SliceId>,
+    /// Such slices that were kept for their good blocks. They count as damaged.
+    pub partly_good: BTreeSet<SliceId>,
     /// The bytes that were removed from the newest segment, because their headers were torn or damaged.
     pub cut_without_header: u64,
     /// Ranges without the headers that should be there. The ids of the slices in these ranges are not known.
@@ -102,12 +105,17 @@ fn scan_segment(files: &Files, segment: u32, newest: bool, found: &mut Found) ->
     let (mut live, mut end) = (0, 0);
     for (offset, header) in std::mem::take(&mut walked.records) {
         let location = Location::new(segment, offset, header.len);
-        let whole = if newest { if_readable(is_whole(&file, location, &header))? } else { Some(true) };
-        let Some(whole) = whole else {
+        let good = if newest { if_readable(good_blocks(&file, location, &header))? } else { Some(header.sums.len()) };
+        let Some(good) = good else {
             walked.cannot_read(offset, record::room(header.len));
             continue;
         };
-        if !whole {
+        if good == header.sums.len() {
+            found.report.partly_good.remove(&header.id);
+        } else if good > 0 && !found.index.contains_key(&header.id) {
+            found.report.partly_good.insert(header.id);
+        } else {
+            // The record has nothing to keep, or would replace one that was acknowledged.
             found.report.cut.push(header.id);
             punch(&file, offset, record::room(header.len))?;
             continue;
@@ -209,8 +217,8 @@ fn next_data(file: &File, at: u64) -> io::Result<Option<u64>> {
     }
 }
 
-fn is_whole(file: &File, location: Location, header: &Header) -> io::Result<bool> {
-    let len = header.len as usize;
-    let data = read_up_to(file, len, location.offset() + record::data_start(header.len))?;
-    Ok(damaged_block(header, 0, &data, len).is_none())
+/// Returns the number of a record's blocks that match their checksums.
+fn good_blocks(file: &File, location: Location, header: &Header) -> io::Result<usize> {
+    let data = read_up_to(file, header.len as usize, location.offset() + record::data_start(header.len))?;
+    Ok(data.chunks(BLOCK).zip(&header.sums).filter(|(block, sum)| crc32c(block) == **sum).count())
 }

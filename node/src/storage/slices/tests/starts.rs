@@ -25,7 +25,7 @@ fn a_replaced_slice_is_the_new_one_also_when_a_power_cut_undoes_the_removal_of_t
         for _ in 0..2 {
             let (store, report) = open(dir.path());
             assert_eq!(whole(&store, id(1)).unwrap(), data(1, 90_000), "{between} slices between them");
-            assert_eq!((report.slices, report.damaged), (slices, vec![]));
+            assert_eq!((report.slices, report.damaged, store.is_good(id(1))), (slices, vec![], true));
         }
     }
 }
@@ -98,6 +98,34 @@ fn a_damaged_header_in_the_newest_segment_is_reported_once() {
         let (store, report) = open(dir.path());
         assert_eq!((store.ids(), report.cut_without_header), (vec![id(1)], bytes));
     }
+}
+
+#[test]
+fn a_changed_bit_in_the_newest_segment_costs_only_its_block() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, 2 * BLOCK), Cache::Bypass).unwrap();
+    let location = store.location(id(1)).unwrap();
+    drop(store);
+    flip(&segment(dir.path(), 1), location.offset() + record::data_start(location.len) + BLOCK as u64);
+    let (store, report) = open(dir.path());
+    assert!(report.cut.is_empty() && !store.is_good(id(1)));
+    assert_eq!(get(&store, id(1), 0, BLOCK as u32).unwrap(), data(1, BLOCK));
+    assert_matches!(whole(&store, id(1)), Err(SliceError::Damaged { part: Part::Block(1), .. }));
+}
+
+/// The second record may be torn, and the first one was acknowledged.
+#[test]
+fn a_damaged_record_does_not_replace_an_earlier_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    store.put(id(1), &summed(1, 90_000), Cache::Bypass).unwrap();
+    let second = store.write(id(1), &summed(1, 90_000), Cache::Bypass).unwrap();
+    drop(store);
+    flip(&segment(dir.path(), 1), second.offset() + 5000);
+    let (store, _) = open(dir.path());
+    assert!(store.is_good(id(1)));
+    assert_eq!(whole(&store, id(1)).unwrap(), data(1, 90_000));
 }
 
 #[test]
