@@ -33,6 +33,14 @@ impl Summed {
         (sums.len() == data.len().div_ceil(BLOCK)).then_some(Summed { data, sums })
     }
 
+    /// Joins consecutive parts. Returns nothing if one of them no longer matches its checksums.
+    pub fn join(parts: &[Summed]) -> Option<Summed> {
+        let joined = Summed::new(Vec::from_iter(parts.iter().map(|part| &part.data[..])).concat().into());
+        // The new checksums are made first, so that no moment is left in which a bit could change unnoticed.
+        let mut rest = joined.data.clone();
+        parts.iter().all(|part| sums(&rest.split_to(part.data.len())) == part.sums).then_some(joined)
+    }
+
     /// Whether the bytes still match their checksums.
     pub fn is_whole(&self) -> bool {
         self.data.chunks(BLOCK).zip(&self.sums).all(|(block, sum)| crc32c(block) == *sum)
@@ -81,6 +89,15 @@ mod tests {
             let changed = Summed::with(changed.into(), whole.sums().to_vec()).unwrap();
             assert!(!changed.is_whole(), "at {at}");
         }
+    }
+
+    #[test]
+    fn joined_parts_get_new_checksums_unless_one_has_changed() {
+        let data = Bytes::from_iter((0..BLOCK + 100).map(|at| (at * 7) as u8));
+        let [first, second] = [data.slice(..200), data.slice(200..)].map(Summed::new);
+        let changed = Summed::with(vec![0; 200].into(), first.sums().to_vec()).unwrap();
+        assert_eq!(Summed::join(&[first, second.clone()]), Some(Summed::new(data)));
+        assert_eq!(Summed::join(&[changed, second]), None);
     }
 
     #[test]

@@ -145,7 +145,7 @@ impl Slices {
         if self.replicas.may_read_own(part) { self.own.get_cached(part) } else { None }
     }
 
-    /// Reads from this node if it has a good replica, and otherwise from the other nodes in turn.
+    /// Reads from this node if it has a good replica, and otherwise from the other nodes.
     pub async fn get(&self, mut part: SlicePart) -> Result<Summed, SliceFault> {
         // Readers wait for a node that is unreachable, and a removed one never comes back.
         let removed = part.nodes.extract_if(.., |node| unpoisoned(self.members.read()).was_removed(*node)).count();
@@ -155,7 +155,7 @@ impl Slices {
         self.replicas.get(part).await
     }
 
-    /// Fetches a whole slice from another node, and stores it here, in the place of this node's old replica if there is
+    /// Fetches a whole slice from other nodes, and stores it here, in the place of this node's old replica if there is
     /// one.
     pub(crate) async fn replicate_here(&self, id: SliceId, len: u32, nodes: &[NodeId]) -> Result<(), SliceFault> {
         self.replicas.replicate_here(id, len, nodes).await

@@ -7,8 +7,8 @@ use crate::storage::Cache;
 use crate::unpoisoned::unpoisoned;
 use baton_core::mount::{SliceFault, SlicePart};
 use baton_core::types::{NodeId, SliceId};
-use baton_proto::Summed;
-use std::collections::BTreeMap;
+use baton_proto::{BLOCK, Summed};
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -104,16 +104,37 @@ impl Replicas {
         part.nodes.is_empty() || part.nodes.contains(&self.me)
     }
 
-    /// Reads from this node if it has a good replica, and otherwise from the other nodes in turn. If this node's
-    /// replica is damaged, the next walk replaces it.
-    ///
-    /// This node's own disk is asked first. While the disk does not answer, the other nodes are asked first. If the
-    /// first answer takes long, both are asked.
+    /// Reads from this node if it has a good replica, and otherwise from the other nodes. If this node's replica is
+    /// damaged, the next walk replaces it.
     pub(super) async fn get(&self, part: SlicePart) -> Result<Summed, SliceFault> {
-        if !self.may_read_own(&part) {
-            return self.get_from_others(&part).await;
+        match self.get_from_one(&part).await {
+            Ok(bytes) => Ok(bytes),
+            Err(failures) => self.get_by_blocks(part, failures.damaged).await.ok_or(failures.gravest),
         }
-        let (own, others) = (self.own.get(part.clone()), self.get_from_others(&part));
+    }
+
+    /// Puts a part together from several damaged replicas, if each of its blocks is good in one of them.
+    async fn get_by_blocks(&self, part: SlicePart, damaged: BTreeSet<NodeId>) -> Option<Summed> {
+        if damaged.len() < 2 {
+            return None;
+        }
+        let (nodes, mut got) = (Vec::from_iter(damaged), Vec::new());
+        // The last block comes first, because replicas that are too short count as damaged too.
+        for (at, len) in blocks_of(part.at, part.len).rev() {
+            got.push(self.get_from_one(&SlicePart { id: part.id, at, len, nodes: nodes.clone() }).await.ok()?);
+        }
+        got.reverse();
+        Summed::join(&got)
+    }
+
+    /// Reads all of a part from one replica. This node's own disk is asked first. While the disk does not answer, the
+    /// other nodes are asked first. If the first answer takes long, both are asked.
+    async fn get_from_one(&self, part: &SlicePart) -> Result<Summed, Failures> {
+        if !self.may_read_own(part) {
+            return self.get_from_others(part).await;
+        }
+        let own = async { self.own.get(part.clone()).await.map_err(|fault| Failures::of(self.me, fault)) };
+        let others = self.get_from_others(part);
         if self.own.is_late() {
             one_then_both(others, own, || {}).await
         } else {
@@ -121,10 +142,10 @@ impl Replicas {
         }
     }
 
-    async fn get_from_others(&self, part: &SlicePart) -> Result<Summed, SliceFault> {
+    async fn get_from_others(&self, part: &SlicePart) -> Result<Summed, Failures> {
         let (mut others, mut asked, mut waiting) =
             (self.others(&part.nodes, SULK).into_iter(), JoinSet::new(), Vec::new());
-        let mut worst = SliceFault::Missing;
+        let mut failures = Failures::NONE;
         loop {
             if let Some(next) = others.next() {
                 let get = self.peers.get_slice(next, part.clone());
@@ -132,49 +153,62 @@ impl Replicas {
                 asked.spawn_on(async move { (next, get.await) }, &self.bulk);
             }
             match tokio::time::timeout(READ_PATIENCE, asked.join_next()).await {
-                Ok(None) => return Err(worst),
+                Ok(None) => return Err(failures),
                 Ok(Some(Ok((_, Ok(bytes))))) => {
                     self.fetched.fetch_add(bytes.data().len() as u64, Ordering::Relaxed);
                     return Ok(bytes);
                 }
                 Ok(Some(Ok((from, Err(fault))))) => {
                     waiting.retain(|node| *node != from);
-                    worst = graver(worst, fault);
+                    failures = failures.and(Failures::of(from, fault));
                 }
-                Ok(Some(Err(_))) => worst = SliceFault::Unreachable,
+                Ok(Some(Err(_))) => failures.gravest = SliceFault::Unreachable,
                 Err(_) => self.note_slow(waiting.iter()),
             }
         }
     }
 
-    /// Fetches a whole slice from another node, and stores it here, in the place of this node's old replica if there is
+    /// Fetches a whole slice from other nodes, and stores it here, in the place of this node's old replica if there is
     /// one.
     pub(super) async fn replicate_here(&self, id: SliceId, len: u32, nodes: &[NodeId]) -> Result<(), SliceFault> {
         if self.own.is_full() && !self.own.contains(id) {
             return Err(SliceFault::Full);
         }
-        let mut worst = SliceFault::Missing;
+        let (whole, mut failures) = (SlicePart { id, at: 0, len, nodes: Vec::new() }, Failures::NONE);
         for from in self.others(nodes, REPAIR_SULK) {
-            let (part, asked) = (SlicePart { id, at: 0, len, nodes: Vec::new() }, Instant::now());
-            match self.peers.get_slice(from, part).await {
+            let asked = Instant::now();
+            match self.peers.get_slice(from, whole.clone()).await {
                 Ok(data) => return self.own.replace(id, data).await,
-                Err(fault) => worst = graver(worst, fault),
+                Err(fault) => failures = failures.and(Failures::of(from, fault)),
             }
             if asked.elapsed() > READ_PATIENCE {
                 self.note_slow([from].iter());
             }
         }
-        Err(worst)
+        if nodes.contains(&self.me) && self.own.contains(id) {
+            failures.damaged.insert(self.me);
+        }
+        let joined = self.get_by_blocks(whole, failures.damaged).await.ok_or(failures.gravest)?;
+        self.own.replace(id, joined).await
     }
+}
+
+/// Cuts a range of a slice at the borders of its blocks. Returns the offset and the length of each piece.
+fn blocks_of(at: u32, len: u32) -> impl DoubleEndedIterator<Item = (u32, u32)> {
+    let (start, end) = (at as usize, at as usize + len as usize);
+    (start / BLOCK..end.div_ceil(BLOCK)).map(move |block| {
+        let piece = start.max(block * BLOCK)..end.min((block + 1) * BLOCK);
+        (piece.start as u32, piece.len() as u32)
+    })
 }
 
 /// Asks the second source if the first one fails or is late. If the first one is only late, the first good answer from
 /// either counts.
 async fn one_then_both(
-    first: impl Future<Output = Result<Summed, SliceFault>>,
-    second: impl Future<Output = Result<Summed, SliceFault>>,
+    first: impl Future<Output = Result<Summed, Failures>>,
+    second: impl Future<Output = Result<Summed, Failures>>,
     first_is_late: impl FnOnce(),
-) -> Result<Summed, SliceFault> {
+) -> Result<Summed, Failures> {
     let (mut first, mut second) = (pin!(first), pin!(second));
     let failed = match tokio::time::timeout(OWN_PATIENCE, &mut first).await {
         Ok(Ok(bytes)) => return Ok(bytes),
@@ -188,22 +222,49 @@ async fn one_then_both(
                 },
                 came = &mut second => match came {
                     Ok(bytes) => return Ok(bytes),
-                    Err(fault) => return first.await.map_err(|other| graver(other, fault)),
+                    Err(fault) => return first.await.map_err(|other| other.and(fault)),
                 },
             }
         }
     };
-    second.await.map_err(|other| graver(other, failed))
+    second.await.map_err(|other| other.and(failed))
 }
 
-/// Returns the fault to report if several nodes have failed. An unreachable node outweighs all other faults, because it
-/// may come back. Damage outweighs absence.
-fn graver(a: SliceFault, b: SliceFault) -> SliceFault {
-    let weight = |fault: SliceFault| match fault {
-        SliceFault::Missing => 0,
-        SliceFault::Full => 1,
-        SliceFault::Damaged => 2,
-        SliceFault::Unreachable => 3,
-    };
-    if weight(a) >= weight(b) { a } else { b }
+/// The faults of the replicas that were asked for a part.
+struct Failures {
+    /// The fault to report. An unreachable node outweighs all other faults, because it may come back. Damage outweighs
+    /// absence.
+    gravest: SliceFault,
+    damaged: BTreeSet<NodeId>,
+}
+
+impl Failures {
+    const NONE: Failures = Failures { gravest: SliceFault::Missing, damaged: BTreeSet::new() };
+
+    fn of(node: NodeId, fault: SliceFault) -> Failures {
+        Failures { gravest: fault, damaged: (fault == SliceFault::Damaged).then_some(node).into_iter().collect() }
+    }
+
+    fn and(self, more: Failures) -> Failures {
+        let weight = |fault: &SliceFault| match fault {
+            SliceFault::Missing => 0,
+            SliceFault::Full => 1,
+            SliceFault::Damaged => 2,
+            SliceFault::Unreachable => 3,
+        };
+        let gravest = std::cmp::max_by_key(self.gravest, more.gravest, weight);
+        Failures { gravest, damaged: &self.damaged | &more.damaged }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_is_cut_only_at_the_borders_of_blocks() {
+        let block = BLOCK as u32;
+        assert_eq!(Vec::from_iter(blocks_of(block, block)), [(block, block)]);
+        assert_eq!(Vec::from_iter(blocks_of(block - 1, block + 2)), [(block - 1, 1), (block, block), (2 * block, 1)]);
+    }
 }

@@ -16,7 +16,7 @@ fn files(folder: &Path, end: &str) -> Vec<PathBuf> {
 }
 
 /// Finds a piece of a file's data in a node's segment files.
-fn find(node: &Path, piece: &[u8]) -> Option<(PathBuf, u64)> {
+pub(super) fn find(node: &Path, piece: &[u8]) -> Option<(PathBuf, u64)> {
     files(&node.join("slices"), ".slices").into_iter().find_map(|path| {
         let bytes = std::fs::read(&path).unwrap();
         let at = bytes.windows(piece.len()).position(|window| window[0] == piece[0] && window == piece)?;

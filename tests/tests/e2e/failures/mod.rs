@@ -1,5 +1,6 @@
 //! Nodes, disks, networks and people fail. Programs notice a pause, or are told what is wrong.
 
+mod bad_blocks;
 mod bad_disks;
 mod bad_input;
 mod chaos;
