@@ -146,6 +146,9 @@ impl Locks {
     /// one. Returns the calls that the mount makes now.
     pub(super) fn released(&mut self, handle: Handle, ino: Ino, is_open: bool) -> Vec<Call> {
         let mut calls = self.end_those_of(handle, ino);
+        if !is_open {
+            calls.extend(self.end_those_of(Handle::LAST, ino));
+        }
         if !is_open && self.lost.remove(&ino) && self.broken.remove(&ino) {
             calls.push(Call::Do(ForgetBroken { ino }.into()));
         }

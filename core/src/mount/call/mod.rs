@@ -26,6 +26,11 @@ pub struct Thread(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Handle(pub u64);
 
+impl Handle {
+    /// Stands for the open file of an object that is released last. A lock through it belongs to the whole mount.
+    pub const LAST: Handle = Handle(0);
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
     /// A question that the node answers as it stands: anything but `Open` and `ReadLayout`.

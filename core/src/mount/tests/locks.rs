@@ -118,6 +118,17 @@ fn a_lock_ends_with_its_open_file_though_others_have_the_file_open() {
 }
 
 #[test]
+fn a_lock_of_the_whole_mount_ends_with_the_last_open_file() {
+    let mut s = Script::connected();
+    let (one, other) = (s.open(), s.open());
+    s.lock(LockKind::Process, 10, Handle::LAST);
+    s.call(Call::Release(other));
+    assert_eq!(s.given_back(), []);
+    s.call(Call::Release(one));
+    assert_eq!(s.given_back(), [(10, LockKind::Process)]);
+}
+
+#[test]
 fn a_processs_locks_end_when_it_closes_any_descriptor_of_the_file() {
     let mut s = Script::connected();
     let (one, other) = (s.open(), s.open());
