@@ -3,6 +3,7 @@
 use super::answer::{self, Refuse};
 use super::calls::who;
 use super::copy_ups::CopyUps;
+use super::databases::Databases;
 use super::group_commit::GroupCommit;
 use super::inode::Inodes;
 use super::listing::Capacity;
@@ -32,6 +33,7 @@ pub struct Adapter<C: Caller> {
     pub(super) sizes: Arc<Sizes>,
     refresher: Arc<Refresher>,
     pub(super) moves: Arc<Moves>,
+    databases: Arc<Databases>,
     pub(super) copy_ups: Arc<CopyUps>,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
@@ -47,6 +49,7 @@ impl<C: Caller> Adapter<C> {
         let refresher = Arc::new(Refresher::new(caller.clone(), inodes.clone()));
         let sizes = Arc::new(Sizes::new(refresher.clone(), inodes.clone()));
         let moves = Arc::new(Moves::new(caller.clone(), refresher.clone(), inodes.clone()));
+        let databases = Arc::new(Databases::new(moves.clone()));
         Adapter {
             caller,
             root,
@@ -58,6 +61,7 @@ impl<C: Caller> Adapter<C> {
             sizes,
             refresher,
             moves,
+            databases,
             copy_ups,
             room,
             polling,
@@ -91,7 +95,7 @@ impl<C: Caller> Adapter<C> {
             done(result, kept);
             drop(under_way);
         };
-        self.moves.call(who, call, Box::new(done));
+        self.databases.call(who, call, Box::new(done));
         if watched.strong_count() == 0 {
             self.polling.await_request();
         }

@@ -23,6 +23,7 @@
 //!   attributes whose update it has dropped ([`refresh`]). A query waits while the kernel [`moves`] a directory.
 //! * The kernel checks permissions (`default_permissions`) by the attributes in its cache. The operation checks
 //!   permissions again, for the user whom the call names.
+//! * Only one mount at a time has the [`databases`] open whose processes share a mapping.
 //! * A change of the owner removes a program's privileges, except in the [`copy_ups`] of overlayfs.
 //! * Inode numbers are never used twice, so only a directory that the kernel takes for dead needs new [`generations`].
 
@@ -33,6 +34,7 @@ mod calls;
 mod check;
 mod convert;
 mod copy_ups;
+mod databases;
 mod dispatch;
 mod error;
 mod features;

@@ -7,6 +7,7 @@ mod busy;
 mod caches;
 mod cat_echo;
 mod costs;
+mod databases;
 mod differential;
 mod editing;
 mod histories;

@@ -1,0 +1,99 @@
+//! Databases whose processes share their memory through a mapped file. Only one mount at a time may have them open.
+
+use baton_tests::harness::{Cluster, Mount, Process, eventually, folder, program, sh, try_sh};
+use std::fs::File;
+use std::io::Write;
+use std::process::Command;
+use std::time::Duration;
+
+const SOON: Duration = Duration::from_secs(60);
+
+/// A program on a mount that reads its input from the test.
+struct Fed {
+    process: Process,
+    input: File,
+}
+
+impl Fed {
+    fn start(mount: &Mount, line: &str) -> Fed {
+        let here = folder("input");
+        sh(&here, "mkfifo pipe");
+        let mut command = Command::new("sh");
+        command.current_dir(mount.dir()).args(["-c", &format!("exec {line} < {}/pipe", here.display())]);
+        let process = Process::start("database", command);
+        Fed { process, input: File::options().write(true).open(here.join("pipe")).unwrap() }
+    }
+
+    fn insert(&mut self, value: &str) {
+        writeln!(self.input, "insert into t values ('{value}');\n.print has {value}").unwrap();
+        self.process.wait_for_line(&format!("has {value}"), SOON);
+    }
+
+    fn end(self) {
+        let Fed { mut process, input } = self;
+        drop(input);
+        assert!(process.wait_for_end(SOON).success(), "{}", process.said());
+    }
+}
+
+fn wait_for_warning(mount: &mut Mount, words: &str) {
+    eventually(&format!("the mount says {words:?}"), SOON, || mount.process().said().contains(words).then_some(()));
+}
+
+/// Returns two mounts with a database in WAL mode.
+fn with_sqlite(cluster: &Cluster) -> [Mount; 2] {
+    let mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
+    sh(mounts[0].dir(), "mkdir app; sqlite3 app/db 'pragma journal_mode = wal; create table t (v)'");
+    mounts
+}
+
+const ALL_ROWS: &str = "sqlite3 app/db 'pragma integrity_check; select group_concat(v) from t'";
+
+#[test]
+fn sqlite_in_wal_mode_is_refused_on_a_second_mount_until_the_last_process_of_the_first_has_ended() {
+    let Some(cluster) = program("sqlite3").map(|_| Cluster::start()) else { return };
+    let [a, mut b] = with_sqlite(&cluster);
+    let [mut first, mut second] = [(); 2].map(|()| Fed::start(&a, "sqlite3 app/db"));
+    first.insert("one");
+    second.insert("two");
+    second.end();
+    first.insert("three");
+    // The kernel gets the file's name from the listing, and not from a lookup.
+    let refused = try_sh(b.dir(), "ls -l app; sqlite3 app/db \"insert into t values ('beside')\"");
+    first.insert("four");
+    first.end();
+    assert_eq!(sh(b.dir(), ALL_ROWS), "ok\none,two,three,four\n");
+    assert!(!refused.is_ok());
+    wait_for_warning(&mut b, "another mount has db-shm open");
+}
+
+/// The mapped pages die with the mount, so the file has an older index of the log.
+#[test]
+fn sqlite_in_wal_mode_goes_on_with_all_commits_after_the_death_of_the_first_mount() {
+    let Some(cluster) = program("sqlite3").map(|_| Cluster::start()) else { return };
+    let [mut a, mut b] = with_sqlite(&cluster);
+    let mut first = Fed::start(&a, "sqlite3 app/db");
+    first.insert("one");
+    let mut reader = Fed::start(&b, &format!("sh -c \"until {ALL_ROWS}; do :; done\""));
+    wait_for_warning(&mut b, "another mount has db-shm open");
+    first.insert("two");
+    a.process().kill();
+    reader.process.wait_for_line("one,two", SOON);
+    reader.end();
+}
+
+#[test]
+fn lmdb_waits_on_a_second_mount_until_the_first_has_closed_the_database() {
+    let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
+    let [a, mut b] = [cluster.mount(), cluster.mount_by(&[2, 3])];
+    sh(a.dir(), "mkdir db");
+    let mut first = Fed::start(&a, "mdb_load -T db");
+    eventually("the database is open", SOON, || a.path("db/data.mdb").exists().then_some(()));
+    let mut second = Fed::start(&b, "mdb_load -T db");
+    writeln!(second.input, "second\n2").unwrap();
+    wait_for_warning(&mut b, "another mount has lock.mdb open");
+    writeln!(first.input, "first\n1").unwrap();
+    first.end();
+    second.end();
+    assert_eq!(sh(a.dir(), "mdb_dump -p db | grep '^ '"), " first\n 1\n second\n 2\n");
+}
