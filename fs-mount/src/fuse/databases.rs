@@ -11,58 +11,74 @@
 //!   mount B:       guard refused: the byte seems locked, and SQLite tries again ............................ guard, lock
 //! ```
 //! Invariants:
-//! * a program learns nothing about the locks on that byte before its mount has the guard. So the first program after a
-//!   change of mounts finds none, and rebuilds the shared memory, as after a reboot;
-//! * the guard lasts until the kernel has released the file, which comes after its last mapping and its last page.
+//! * a mount's programs get that byte only under its guard, and only a request that can find the byte free takes the
+//!   guard. So the first program after a change of mounts rebuilds the shared memory, as after a reboot;
+//! * the guard lasts until the kernel has released the file, which comes after its last mapping and its last page;
+//! * the mount also locks the files that get the commits, so that they take no writes after it has lost its session.
 
 use super::moves::Moves;
 use super::{Kept, OnDone, Who};
 use crate::poison::unpoisoned;
 use baton_core::limits::FILE_SIZE_MAX;
 use baton_core::meta::locks::{FileLock, LockKind, LockOwner};
-use baton_core::meta::ops::{Create, Lookup, LookupName};
-use baton_core::meta::{Answer, Query};
+use baton_core::meta::ops::{Create, Link, Lookup, LookupName, Mknod};
+use baton_core::meta::{Answer, Op, Query};
 use baton_core::mount::{Call, Done, Handle};
 use baton_core::types::{Errno, Ino, Name, SessionId};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The owner of all guards of a mount, and the byte that they lock.
+/// The owner of the mount's own locks, and their byte. No program's lock reaches that far.
 const OWNER: u64 = u64::MAX;
-const GUARDED_BYTE: u64 = FILE_SIZE_MAX;
+const OWN_BYTE: u64 = FILE_SIZE_MAX + 1;
 /// The most files in each half of [`Files`]. A program's lock comes within about a second of the lookup.
 const FILES_MAX: usize = 16_384;
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// A kind of database, as a mount sees it.
 struct Engine {
-    /// The ends of the names of its mapped files.
-    names: &'static [&'static [u8]],
-    /// The byte that each process keeps locked.
+    /// The byte of the mapped file that each process keeps locked.
     byte: u64,
-    /// Whether its processes wait for the guard. LMDB takes a refusal for a sign that the memory is in order.
+    /// Whether a process waits for the guard. SQLite tries again by itself, and LMDB does not.
     waits: bool,
     advice: &'static str,
 }
 
-static ENGINES: [Engine; 2] = [
-    Engine {
-        names: &[b"-shm"],
-        byte: 128,
-        waits: false,
-        advice: "SQLite in WAL mode works on one mount at a time. Share the database with `PRAGMA journal_mode=DELETE`",
-    },
-    Engine {
-        names: &[b"lock.mdb", b"mdb-lock"],
-        byte: 0,
-        waits: true,
-        advice: "LMDB works on one mount at a time, so a program waits. If nobody writes, open the database with MDB_NOLOCK",
-    },
-];
+static SQLITE: Engine = Engine {
+    byte: 128,
+    waits: false,
+    advice: "SQLite in WAL mode works on one mount at a time. Share the database with `PRAGMA journal_mode=DELETE`",
+};
+static LMDB: Engine = Engine {
+    byte: 0,
+    waits: true,
+    advice: "LMDB works on one mount at a time, so a program waits. If nobody writes, open the database with MDB_NOLOCK",
+};
 
-fn engine_of(name: &Name) -> Option<&'static Engine> {
-    ENGINES.iter().find(|engine| engine.names.iter().any(|end| name.as_bytes().ends_with(end)))
+/// The purpose of a file in its database.
+enum Role {
+    Memory(&'static Engine),
+    Commits,
+}
+
+fn role_of(name: &Name) -> Option<Role> {
+    let ends_with = |ends: &[&str]| ends.iter().any(|end| name.as_bytes().ends_with(end.as_bytes()));
+    if ends_with(&["-shm"]) {
+        Some(Role::Memory(&SQLITE))
+    } else if ends_with(&["lock.mdb", "mdb-lock"]) {
+        Some(Role::Memory(&LMDB))
+    } else {
+        ends_with(&["-wal", "mdb"]).then_some(Role::Commits)
+    }
+}
+
+/// The mapped file of a database.
+#[derive(Clone)]
+struct Memory {
+    ino: Ino,
+    name: Name,
+    engine: &'static Engine,
 }
 
 /// The files that the kernel has lately got under such names.
@@ -83,56 +99,84 @@ impl Databases {
         Databases { moves, files: Mutex::default(), warned: Mutex::default() }
     }
 
-    /// Passes a call on, after the guard if it needs one.
-    pub(super) fn call(self: &Arc<Self>, who: Who, call: Call, done: OnDone) {
-        let done = match &call {
-            &(Call::Lock { ino, start, end, .. } | Call::GetLock { ino, start, end, .. }) if start == end => {
-                match self.name_of(ino).and_then(|name| Some((engine_of(&name)?, name))) {
-                    Some((engine, name)) if engine.byte == start => {
-                        return self.clone().guard(who, (ino, name, engine), call, done);
-                    }
-                    _ => done,
-                }
-            }
-            Call::Ask(Query::Lookup(Lookup { name: LookupName::Name(name), .. }))
-            | Call::Create(Create { name, .. })
-                if engine_of(name).is_some() =>
-            {
-                self.clone().note_found(name.clone(), done)
-            }
-            Call::Ask(Query::ReadDir(_)) => self.clone().note_listed(done),
-            _ => done,
-        };
+    /// Passes a call on, with the mount's own locks if it needs any.
+    pub(super) fn call(self: &Arc<Self>, who: Who, call: Call, mut done: OnDone) {
+        if let Some(memory) = self.memory_locked_by(&call) {
+            return self.clone().guard(who, memory, call, done);
+        }
+        if self.opens_commits(&call) {
+            done = self.clone().lock_opened(who, done);
+        }
+        if let Some(name) = name_in(&call).filter(|name| role_of(name).is_some()) {
+            done = self.clone().note_found(name.clone(), done);
+        } else if matches!(call, Call::Ask(Query::ReadDir(_))) {
+            done = self.clone().note_listed(done);
+        }
         self.moves.call(who, call, done);
     }
 
-    fn guard(self: Arc<Self>, who: Who, (ino, name, engine): (Ino, Name, &'static Engine), call: Call, done: OnDone) {
-        let (owner, start, end) = (OWNER, GUARDED_BYTE, GUARDED_BYTE);
-        if engine.waits {
-            let (this, name) = (self.clone(), name.clone());
-            let warn = move |found, _kept| {
-                if let Ok(Done::Answer(Answer::LockedBy(Some(_)))) = found {
-                    this.warn(&name, engine);
-                }
-            };
-            self.moves.call(who, Call::GetLock { ino, owner, start, end, exclusive: Some(true) }, Box::new(warn));
-        }
-        let (handle, kind, pid, wait) = (Handle::LAST, LockKind::Process, who.pid, engine.waits);
-        let (guard, moves) =
-            (Call::Lock { ino, handle, owner, kind, pid, start, end, exclusive: true, wait }, self.moves.clone());
-        let go_on = move |taken, kept: Kept| match taken {
-            // A mount that may only read gets no guard, and can do no harm.
-            Ok(_) | Err(Errno::EROFS) => self.moves.call(who, call, done),
-            Err(Errno::EAGAIN) => {
-                self.warn(&name, engine);
-                done(as_if_locked(&call), kept);
-            }
-            Err(errno) => done(Err(errno), kept),
-        };
-        moves.call(who, guard, Box::new(go_on));
+    fn memory_locked_by(&self, call: &Call) -> Option<Memory> {
+        let &(Call::Lock { ino, start, end, .. } | Call::GetLock { ino, start, end, .. }) = call else { return None };
+        let name = self.name_of(ino)?;
+        let Role::Memory(engine) = role_of(&name)? else { return None };
+        (start == engine.byte && end == start).then_some(Memory { ino, name, engine })
     }
 
-    fn warn(&self, name: &Name, engine: &Engine) {
+    fn opens_commits(&self, call: &Call) -> bool {
+        let role = match call {
+            Call::Open { ino, write: true, .. } => self.name_of(*ino).and_then(|name| role_of(&name)),
+            Call::Create(Create { name, write: true, .. }) => role_of(name),
+            _ => None,
+        };
+        matches!(role, Some(Role::Commits))
+    }
+
+    /// Runs a call if the mount has the guard or can get it. Otherwise the call finds its byte locked.
+    fn guard(self: Arc<Self>, who: Who, memory: Memory, call: Call, done: OnDone) {
+        let (ino, moves) = (memory.ino, self.moves.clone());
+        let is_shared = matches!(call, Call::Lock { exclusive: false, .. });
+        let wait = memory.engine.waits && matches!(call, Call::Lock { exclusive: true, .. });
+        if wait {
+            let (this, memory) = (self.clone(), memory.clone());
+            let warn = move |found, _kept| {
+                if let Ok(Done::Answer(Answer::LockedBy(Some(_)))) = found {
+                    this.warn(&memory);
+                }
+            };
+            moves.call(who, look_for_guard(ino, Some(true)), Box::new(warn));
+        }
+        let go_on = move |guarded, kept: Kept| match guarded {
+            Ok(Done::Answer(Answer::LockedBy(None))) | Err(Errno::EAGAIN) => {
+                self.warn(&memory);
+                done(as_if_locked(&call), kept);
+            }
+            Ok(_) => self.moves.call(who, call, done),
+            Err(errno) => done(Err(errno), kept),
+        };
+        if is_shared {
+            return moves.call(who, look_for_guard(ino, None), Box::new(go_on));
+        }
+        // Mounts that may only read get no exclusive locks, and can share the database with each other.
+        let next = moves.clone();
+        let or_shared = move |taken, kept| match taken {
+            Err(Errno::EROFS) => next.call(who, own_lock(who, ino, false, wait), Box::new(go_on)),
+            taken => go_on(taken, kept),
+        };
+        moves.call(who, own_lock(who, ino, true, wait), Box::new(or_shared));
+    }
+
+    /// Returns the function for the end of an open, which first locks the file. The open stands even if that fails.
+    fn lock_opened(self: Arc<Self>, who: Who, done: OnDone) -> OnDone {
+        Box::new(move |outcome, kept| match &outcome {
+            Ok(Done::Opened { attr, .. }) => {
+                let lock = own_lock(who, attr.ino, false, false);
+                self.moves.call(who, lock, Box::new(move |_locked, _| done(outcome, kept)));
+            }
+            _ => done(outcome, kept),
+        })
+    }
+
+    fn warn(&self, Memory { name, engine, .. }: &Memory) {
         let mut warned = unpoisoned(self.warned.lock());
         if warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
             *warned = Some(Instant::now());
@@ -152,7 +196,7 @@ impl Databases {
     fn note_listed(self: Arc<Self>, done: OnDone) -> OnDone {
         Box::new(move |outcome, kept| {
             if let Ok(Done::Answer(Answer::Listing { entries, .. })) = &outcome {
-                for entry in entries.iter().filter(|entry| engine_of(&entry.name).is_some()) {
+                for entry in entries.iter().filter(|entry| role_of(&entry.name).is_some()) {
                     self.note(entry.ino, entry.name.clone());
                 }
             }
@@ -172,6 +216,27 @@ impl Databases {
         let files = unpoisoned(self.files.lock());
         files.newer.get(&ino).or_else(|| files.older.get(&ino)).cloned()
     }
+}
+
+/// Returns the name whose object a call answers with.
+fn name_in(call: &Call) -> Option<&Name> {
+    match call {
+        Call::Ask(Query::Lookup(Lookup { name: LookupName::Name(name), .. }))
+        | Call::Create(Create { name, .. })
+        | Call::Do(Op::Link(Link { name, .. }) | Op::Mknod(Mknod { name, .. })) => Some(name),
+        _ => None,
+    }
+}
+
+/// Returns the call for a lock of the whole mount. A circle of processes' locks would count as a deadlock.
+fn own_lock(who: Who, ino: Ino, exclusive: bool, wait: bool) -> Call {
+    let (handle, kind) = (Handle::LAST, LockKind::OpenFile);
+    Call::Lock { ino, handle, owner: OWNER, kind, pid: who.pid, start: OWN_BYTE, end: OWN_BYTE, exclusive, wait }
+}
+
+/// Returns the question for another mount's guard, or for this mount's own one if `exclusive` is `None`.
+fn look_for_guard(ino: Ino, exclusive: Option<bool>) -> Call {
+    Call::GetLock { ino, owner: OWNER, start: OWN_BYTE, end: OWN_BYTE, exclusive }
 }
 
 /// Returns the outcome that a call would have if a program on another mount held its range exclusively.

@@ -27,8 +27,8 @@ pub struct Thread(pub u32);
 pub struct Handle(pub u64);
 
 impl Handle {
-    /// Stands for the open file of an object that is released last. A lock through it belongs to the whole mount.
-    pub const LAST: Handle = Handle(0);
+    /// Stands for the last open file of an object. A lock through this handle belongs to the whole mount.
+    pub const LAST: Handle = Handle(u64::MAX);
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

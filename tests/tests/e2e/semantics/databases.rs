@@ -1,6 +1,7 @@
 //! Databases whose processes share their memory through a mapped file. Only one mount at a time may have them open.
 
 use baton_tests::harness::{Cluster, Mount, Process, eventually, folder, program, sh, try_sh};
+use rustix::process::Signal;
 use std::fs::File;
 use std::io::Write;
 use std::process::Command;
@@ -19,7 +20,7 @@ impl Fed {
         let here = folder("input");
         sh(&here, "mkfifo pipe");
         let mut command = Command::new("sh");
-        command.current_dir(mount.dir()).args(["-c", &format!("exec {line} < {}/pipe", here.display())]);
+        command.args(["-ec", &format!("cd {}; exec {line} < {}/pipe", mount.dir().display(), here.display())]);
         let process = Process::start("database", command);
         Fed { process, input: File::options().write(true).open(here.join("pipe")).unwrap() }
     }
@@ -58,8 +59,7 @@ fn sqlite_in_wal_mode_is_refused_on_a_second_mount_until_the_last_process_of_the
     second.insert("two");
     second.end();
     first.insert("three");
-    // The kernel gets the file's name from the listing, and not from a lookup.
-    let refused = try_sh(b.dir(), "ls -l app; sqlite3 app/db \"insert into t values ('beside')\"");
+    let refused = try_sh(b.dir(), "sqlite3 app/db \"insert into t values ('beside')\"");
     first.insert("four");
     first.end();
     assert_eq!(sh(b.dir(), ALL_ROWS), "ok\none,two,three,four\n");
@@ -82,18 +82,46 @@ fn sqlite_in_wal_mode_goes_on_with_all_commits_after_the_death_of_the_first_moun
     reader.end();
 }
 
+/// Opens a new LMDB database on the first mount, and then on the second, where the program has to wait.
+fn two_loaders([a, b]: &mut [Mount; 2]) -> [Fed; 2] {
+    sh(a.dir(), "mkdir db");
+    let first = Fed::start(a, "mdb_load -T db");
+    eventually("the database is open", SOON, || a.path("db/data.mdb").metadata().ok().filter(|data| data.len() > 0));
+    // This kernel then knows the names from a listing, and looks none of them up.
+    sh(b.dir(), "for i in 1 2 3; do ls -l db; done");
+    let mut second = Fed::start(b, "mdb_load -T db");
+    writeln!(second.input, "second\n2").unwrap();
+    wait_for_warning(b, "another mount has lock.mdb open");
+    [first, second]
+}
+
+const ALL_KEYS: &str = "mdb_dump -p db | grep '^ '";
+
 #[test]
 fn lmdb_waits_on_a_second_mount_until_the_first_has_closed_the_database() {
     let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
-    let [a, mut b] = [cluster.mount(), cluster.mount_by(&[2, 3])];
-    sh(a.dir(), "mkdir db");
-    let mut first = Fed::start(&a, "mdb_load -T db");
-    eventually("the database is open", SOON, || a.path("db/data.mdb").exists().then_some(()));
-    let mut second = Fed::start(&b, "mdb_load -T db");
-    writeln!(second.input, "second\n2").unwrap();
-    wait_for_warning(&mut b, "another mount has lock.mdb open");
+    let mut mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
+    let [mut first, second] = two_loaders(&mut mounts);
     writeln!(first.input, "first\n1").unwrap();
     first.end();
     second.end();
-    assert_eq!(sh(a.dir(), "mdb_dump -p db | grep '^ '"), " first\n 1\n second\n 2\n");
+    assert_eq!(sh(mounts[0].dir(), ALL_KEYS), " first\n 1\n second\n 2\n");
+}
+
+#[test]
+fn lmdb_commits_nothing_on_a_mount_that_has_lost_the_database_with_its_session() {
+    let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
+    let mut mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
+    let [Fed { mut process, mut input }, second] = two_loaders(&mut mounts);
+    mounts[0].sync();
+    mounts[0].process().signal(Signal::STOP);
+    second.end();
+    mounts[0].process().signal(Signal::CONT);
+    // The mount has a new session when it answers again.
+    eventually("the mount works again", SOON, || std::fs::write(mounts[0].path("other"), "x").ok());
+    writeln!(input, "first\n1").unwrap();
+    drop(input);
+    process.wait_for_end(SOON);
+    assert_eq!(sh(mounts[1].dir(), ALL_KEYS), " second\n 2\n");
+    assert!(process.said().contains("Input/output error"), "{}", process.said());
 }
