@@ -7,8 +7,7 @@
 //! file system and reports the errors.
 
 use super::buffers::{Buffer, Buffers};
-use super::error::Part;
-use super::files::if_readable;
+use super::error::{Part, if_readable};
 use super::location::{ALIGN, Location};
 use super::read::{blocks_in_record, checked_part};
 use super::record::{self, BLOCK};

@@ -1,4 +1,3 @@
-use super::files::is_unreadable;
 use crate::storage::error::no_room;
 use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
@@ -61,6 +60,20 @@ impl fmt::Display for Part {
             Part::Sector => f.write_str("a sector"),
             Part::Segment => f.write_str("its segment"),
         }
+    }
+}
+
+/// Whether the disk has failed to read, as with a bad sector, or the file system has found its own records damaged.
+/// Other errors say nothing about the bytes.
+fn is_unreadable(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
+}
+
+/// Returns `None` for an error that [`is_unreadable`].
+pub(super) fn if_readable<T>(read: io::Result<T>) -> io::Result<Option<T>> {
+    match read {
+        Err(error) if is_unreadable(&error) => Ok(None),
+        read => read.map(Some),
     }
 }
 

@@ -125,20 +125,6 @@ pub(super) fn read_cached(file: &File, len: usize, offset: u64) -> io::Result<Ve
     Ok(bytes)
 }
 
-/// Whether the disk has failed to read, as with a bad sector, or the file system has found its own records damaged.
-/// Other errors say nothing about the bytes.
-pub(super) fn is_unreadable(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
-}
-
-/// Returns `None` for an error that [`is_unreadable`].
-pub(super) fn if_readable<T>(read: io::Result<T>) -> io::Result<Option<T>> {
-    match read {
-        Err(error) if is_unreadable(&error) => Ok(None),
-        read => read.map(Some),
-    }
-}
-
 /// Asks the kernel to drop a range from its page cache.
 pub(super) fn drop_pages(file: &File, offset: u64, len: u64) {
     let _only_advice = fadvise(file, offset, NonZeroU64::new(len), Advice::DontNeed);

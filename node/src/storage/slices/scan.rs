@@ -11,8 +11,8 @@
 //! them. If they are torn, that start does not see it, but their first read or scrub does. The same holds for a
 //! whole segment whose inode or extents the file system cannot read.
 
-use super::error::SliceError;
-use super::files::{Files, if_readable, punch, read_up_to};
+use super::error::{SliceError, if_readable};
+use super::files::{Files, punch, read_up_to};
 use super::index::Index;
 use super::location::{ALIGN, Location};
 use super::record::{self, BLOCK, HEADER_MAX, Header};
