@@ -181,12 +181,12 @@ impl Repair {
 /// Makes a replica here, and reports it if the cluster does not expect it.
 async fn fetch(slices: Arc<Slices>, own: Arc<OwnSlices>, events: Events, order: Replication) -> Made {
     let Replication { id, len, nodes, .. } = &order;
-    // The cluster may drop another replica for this one, which nobody has read since the start.
+    // The cluster may drop another replica for this one, so this one is read back first.
     if own.is_good(*id) && own.checksum(*id, *len).await.is_ok() {
         tell(&events, &order);
         return Made::Known;
     }
-    let was_damaged = own.contains(*id);
+    let was_damaged = own.contains(*id) && !own.is_good(*id);
     match slices.replicate_here(*id, *len, nodes).await {
         Ok(()) => {
             if was_damaged {
