@@ -228,7 +228,8 @@ fn name_in(call: &Call) -> Option<&Name> {
     }
 }
 
-/// Returns the call for a lock of the whole mount. A circle of processes' locks would count as a deadlock.
+/// Returns the call for a lock of the whole mount. Its kind is one that the search for deadlocks ignores, because
+/// unrelated programs share the owner.
 fn own_lock(who: Who, ino: Ino, exclusive: bool, wait: bool) -> Call {
     let (handle, kind) = (Handle::LAST, LockKind::OpenFile);
     Call::Lock { ino, handle, owner: OWNER, kind, pid: who.pid, start: OWN_BYTE, end: OWN_BYTE, exclusive, wait }
@@ -243,12 +244,6 @@ fn look_for_guard(ino: Ino, exclusive: Option<bool>) -> Call {
 fn as_if_locked(call: &Call) -> Result<Done, Errno> {
     let &Call::GetLock { start, end, .. } = call else { return Err(Errno::EAGAIN) };
     let by = LockOwner { session: SessionId(0), owner: OWNER };
-    Ok(Done::Answer(Answer::LockedBy(Some(FileLock {
-        by,
-        kind: LockKind::Process,
-        pid: 0,
-        start,
-        end,
-        exclusive: true,
-    }))))
+    let lock = FileLock { by, kind: LockKind::Process, pid: 0, start, end, exclusive: true };
+    Ok(Done::Answer(Answer::LockedBy(Some(lock))))
 }
