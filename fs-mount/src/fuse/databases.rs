@@ -17,6 +17,7 @@
 //! * the mount also locks the files that get the commits, so that they take no writes after it has lost its session.
 
 use super::moves::Moves;
+use super::refresh::Refresher;
 use super::{Kept, OnDone, Who};
 use crate::poison::unpoisoned;
 use baton_core::limits::FILE_SIZE_MAX;
@@ -86,17 +87,21 @@ struct Memory {
 struct Files {
     newer: HashMap<Ino, Name>,
     older: HashMap<Ino, Name>,
+    /// The file of commits that each thread has last opened for reading only.
+    read_by: HashMap<u32, Ino>,
 }
 
 pub(super) struct Databases {
     moves: Arc<Moves>,
+    refresher: Arc<Refresher>,
+    is_read_only: bool,
     files: Mutex<Files>,
     warned: Mutex<Option<Instant>>,
 }
 
 impl Databases {
-    pub(super) fn new(moves: Arc<Moves>) -> Databases {
-        Databases { moves, files: Mutex::default(), warned: Mutex::default() }
+    pub(super) fn new(moves: Arc<Moves>, refresher: Arc<Refresher>, is_read_only: bool) -> Databases {
+        Databases { moves, refresher, is_read_only, files: Mutex::default(), warned: Mutex::default() }
     }
 
     /// Passes a call on, with the mount's own locks if it needs any.
@@ -105,7 +110,10 @@ impl Databases {
             return self.clone().guard(who, memory, call, done);
         }
         if self.opens_commits(&call) {
-            done = self.clone().lock_opened(who, done);
+            match call {
+                Call::Open { ino, write: false, .. } => self.note_reader(who, ino),
+                _ => done = self.clone().lock_opened(who, done),
+            }
         }
         if let Some(name) = name_in(&call).filter(|name| role_of(name).is_some()) {
             done = self.clone().note_found(name.clone(), done);
@@ -124,7 +132,7 @@ impl Databases {
 
     fn opens_commits(&self, call: &Call) -> bool {
         let role = match call {
-            Call::Open { ino, write: true, .. } => self.name_of(*ino).and_then(|name| role_of(&name)),
+            Call::Open { ino, .. } => self.name_of(*ino).and_then(|name| role_of(&name)),
             Call::Create(Create { name, write: true, .. }) => role_of(name),
             _ => None,
         };
@@ -133,7 +141,7 @@ impl Databases {
 
     /// Runs a call if the mount has the guard or can get it. Otherwise the call finds its byte locked.
     fn guard(self: Arc<Self>, who: Who, memory: Memory, call: Call, done: OnDone) {
-        let (ino, moves) = (memory.ino, self.moves.clone());
+        let (ino, moves, exclusive) = (memory.ino, self.moves.clone(), !self.is_read_only);
         let is_shared = matches!(call, Call::Lock { exclusive: false, .. });
         let wait = memory.engine.waits && matches!(call, Call::Lock { exclusive: true, .. });
         if wait {
@@ -143,33 +151,43 @@ impl Databases {
                     this.warn(&memory);
                 }
             };
-            moves.call(who, look_for_guard(ino, Some(true)), Box::new(warn));
+            moves.call(who, look_for_guard(ino, Some(exclusive)), Box::new(warn));
         }
-        let go_on = move |guarded, kept: Kept| match guarded {
+        let decide = move |guarded, kept: Kept| match guarded {
             Ok(Done::Answer(Answer::LockedBy(None))) | Err(Errno::EAGAIN) => {
                 self.warn(&memory);
                 done(as_if_locked(&call), kept);
             }
-            Ok(_) => self.moves.call(who, call, done),
+            Ok(_) => self.go_on(who, call, done),
             Err(errno) => done(Err(errno), kept),
         };
         if is_shared {
-            return moves.call(who, look_for_guard(ino, None), Box::new(go_on));
+            return moves.call(who, look_for_guard(ino, None), Box::new(decide));
         }
-        // Mounts that may only read get no exclusive locks, and can share the database with each other.
+        // Mounts that only read share the guard. A guest's rights may have become read-only at any time.
         let next = moves.clone();
         let or_shared = move |taken, kept| match taken {
-            Err(Errno::EROFS) => next.call(who, own_lock(who, ino, false, wait), Box::new(go_on)),
-            taken => go_on(taken, kept),
+            Err(Errno::EROFS) => next.call(who, own_lock(ino, false, wait), Box::new(decide)),
+            taken => decide(taken, kept),
         };
-        moves.call(who, own_lock(who, ino, true, wait), Box::new(or_shared));
+        moves.call(who, own_lock(ino, exclusive, wait), Box::new(or_shared));
+    }
+
+    /// Passes a call on under the guard. A reader of LMDB has opened its data before, and maps them next without asking
+    /// for their size, which the last mount may have raised.
+    fn go_on(self: Arc<Self>, who: Who, call: Call, done: OnDone) {
+        let data = unpoisoned(self.files.lock()).read_by.remove(&who.pid);
+        match data {
+            Some(ino) => self.refresher.clone().update_size(who, ino, move || self.moves.call(who, call, done)),
+            None => self.moves.call(who, call, done),
+        }
     }
 
     /// Returns the function for the end of an open, which first locks the file. The open stands even if that fails.
     fn lock_opened(self: Arc<Self>, who: Who, done: OnDone) -> OnDone {
         Box::new(move |outcome, kept| match &outcome {
             Ok(Done::Opened { attr, .. }) => {
-                let lock = own_lock(who, attr.ino, false, false);
+                let lock = own_lock(attr.ino, false, false);
                 self.moves.call(who, lock, Box::new(move |_locked, _| done(outcome, kept)));
             }
             _ => done(outcome, kept),
@@ -212,6 +230,14 @@ impl Databases {
         files.newer.insert(ino, name);
     }
 
+    fn note_reader(&self, who: Who, ino: Ino) {
+        let read_by = &mut unpoisoned(self.files.lock()).read_by;
+        if read_by.len() == FILES_MAX {
+            read_by.clear();
+        }
+        read_by.insert(who.pid, ino);
+    }
+
     fn name_of(&self, ino: Ino) -> Option<Name> {
         let files = unpoisoned(self.files.lock());
         files.newer.get(&ino).or_else(|| files.older.get(&ino)).cloned()
@@ -230,9 +256,9 @@ fn name_in(call: &Call) -> Option<&Name> {
 
 /// Returns the call for a lock of the whole mount. Its kind is one that the search for deadlocks ignores, because
 /// unrelated programs share the owner.
-fn own_lock(who: Who, ino: Ino, exclusive: bool, wait: bool) -> Call {
+fn own_lock(ino: Ino, exclusive: bool, wait: bool) -> Call {
     let (handle, kind) = (Handle::LAST, LockKind::OpenFile);
-    Call::Lock { ino, handle, owner: OWNER, kind, pid: who.pid, start: OWN_BYTE, end: OWN_BYTE, exclusive, wait }
+    Call::Lock { ino, handle, owner: OWNER, kind, pid: 0, start: OWN_BYTE, end: OWN_BYTE, exclusive, wait }
 }
 
 /// Returns the question for another mount's guard, or for this mount's own one if `exclusive` is `None`.

@@ -41,7 +41,7 @@ pub struct Adapter<C: Caller> {
 }
 
 impl<C: Caller> Adapter<C> {
-    pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, .. }: &MountOptions) -> Self {
+    pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, read_only, .. }: &MountOptions) -> Self {
         let (expires_names, copy_ups, room, polling, capacity) = Default::default();
         let writes_through = caller.writes_through();
         let group_commit = (parallel_writes && !writes_through).then(Arc::default);
@@ -49,7 +49,7 @@ impl<C: Caller> Adapter<C> {
         let refresher = Arc::new(Refresher::new(caller.clone(), inodes.clone()));
         let sizes = Arc::new(Sizes::new(refresher.clone(), inodes.clone()));
         let moves = Arc::new(Moves::new(caller.clone(), refresher.clone(), inodes.clone()));
-        let databases = Arc::new(Databases::new(moves.clone()));
+        let databases = Arc::new(Databases::new(moves.clone(), refresher.clone(), read_only));
         Adapter {
             caller,
             root,

@@ -20,6 +20,7 @@
 
 mod shown;
 
+use super::calls::ask;
 use super::helper::is_root;
 use super::hold::hold;
 use super::inode::{Attributes, Inodes};
@@ -27,7 +28,7 @@ use super::procfs::poll;
 use super::{Caller, Kept, OnDone, Who};
 use crate::clock;
 use crate::poison::unpoisoned;
-use baton_core::meta::ops::{Lookup, LookupName, WriteAt};
+use baton_core::meta::ops::{GetAttr, Lookup, LookupName, WriteAt};
 use baton_core::meta::{Answer, Op, Query};
 use baton_core::mount::{Call, Done};
 use baton_core::types::{Errno, Ino, Kind};
@@ -104,8 +105,23 @@ impl Refresher {
         if !self.inodes.can_open() || !matches!(call, Call::Open { read: true, .. } | Call::Open { exec: true, .. }) {
             return done;
         }
+        self.await_size(done)
+    }
+
+    /// Calls `then` when the kernel has the present size of an open file, as far as the mount can see to that.
+    pub(super) fn update_size(self: Arc<Self>, who: Who, ino: Ino, then: impl FnOnce() + Send + 'static) {
+        if !self.inodes.can_open() {
+            return then();
+        }
+        let done = self.clone().await_size(Box::new(move |_outcome, _kept| then()));
+        self.caller.call(who, ask(GetAttr { ino }), done);
+    }
+
+    fn await_size(self: Arc<Self>, done: OnDone) -> OnDone {
         Box::new(move |outcome, kept| {
-            let Ok(Done::Opened { attr, .. }) = &outcome else { return done(outcome, kept) };
+            let Ok(Done::Opened { attr, .. } | Done::Answer(Answer::Attr(attr))) = &outcome else {
+                return done(outcome, kept);
+            };
             if attr.kind != Kind::File || self.shown().has_size(attr) {
                 return done(outcome, kept);
             }

@@ -1,6 +1,8 @@
 //! Databases whose processes share their memory through a mapped file. Only one mount at a time may have them open.
 
-use baton_tests::harness::{Cluster, Mount, Process, eventually, folder, program, sh, try_sh};
+use baton_tests::harness::{
+    Cluster, Mount, Process, eventually, folder, is_root, program, sh, skip, try_sh, with_baton,
+};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::Write;
@@ -25,9 +27,15 @@ impl Fed {
         Fed { process, input: File::options().write(true).open(here.join("pipe")).unwrap() }
     }
 
+    /// Has SQLite carry out a statement, and waits for its end.
+    fn run(&mut self, sql: &str) {
+        let mark = format!("done after {} bytes", self.process.said().len());
+        writeln!(self.input, "{sql};\n.print {mark}").unwrap();
+        self.process.wait_for_line(&mark, SOON);
+    }
+
     fn insert(&mut self, value: &str) {
-        writeln!(self.input, "insert into t values ('{value}');\n.print has {value}").unwrap();
-        self.process.wait_for_line(&format!("has {value}"), SOON);
+        self.run(&format!("insert into t values ('{value}')"));
     }
 
     fn end(self) {
@@ -82,26 +90,41 @@ fn sqlite_in_wal_mode_goes_on_with_all_commits_after_the_death_of_the_first_moun
     reader.end();
 }
 
-/// Opens a new LMDB database on the first mount, and then on the second, where the program has to wait.
-fn two_loaders([a, b]: &mut [Mount; 2]) -> [Fed; 2] {
+#[test]
+fn read_only_mounts_share_a_database_in_wal_mode() {
+    let Some(cluster) = program("sqlite3").map(|_| Cluster::start()) else { return };
+    let [writer, _] = with_sqlite(&cluster);
+    sh(writer.dir(), "sqlite3 app/db '.filectrl persist_wal 1' \"insert into t values ('one')\"");
+    let [a, b] = [(); 2].map(|()| Mount::start_with(&cluster.addresses(), &["-o", "ro"]));
+    let mut first = Fed::start(&a, "sqlite3 app/db");
+    first.run("select v from t");
+    assert_eq!(sh(b.dir(), ALL_ROWS), "ok\none\n");
+    first.end();
+}
+
+/// Opens a new LMDB database on the first mount, and then with this program on the second, where it has to wait.
+fn load_beside([a, b]: &mut [Mount; 2], program: &str) -> [Fed; 2] {
     sh(a.dir(), "mkdir db");
-    let first = Fed::start(a, "mdb_load -T db");
+    let first = Fed::start(a, LOAD);
     eventually("the database is open", SOON, || a.path("db/data.mdb").metadata().ok().filter(|data| data.len() > 0));
     // This kernel then knows the names from a listing, and looks none of them up.
     sh(b.dir(), "for i in 1 2 3; do ls -l db; done");
-    let mut second = Fed::start(b, "mdb_load -T db");
+    let mut second = Fed::start(b, program);
     writeln!(second.input, "second\n2").unwrap();
     wait_for_warning(b, "another mount has lock.mdb open");
     [first, second]
 }
 
+const LOAD: &str = "mdb_load -T db";
 const ALL_KEYS: &str = "mdb_dump -p db | grep '^ '";
 
 #[test]
 fn lmdb_waits_on_a_second_mount_until_the_first_has_closed_the_database() {
     let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
     let mut mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
-    let [mut first, second] = two_loaders(&mut mounts);
+    let [mut first, second] = load_beside(&mut mounts, LOAD);
+    let locks = sh(mounts[0].dir(), &(with_baton(&cluster.addresses()) + "baton lock ls"));
+    assert!(locks.contains("exclusive database"), "{locks}");
     writeln!(first.input, "first\n1").unwrap();
     first.end();
     second.end();
@@ -109,10 +132,24 @@ fn lmdb_waits_on_a_second_mount_until_the_first_has_closed_the_database() {
 }
 
 #[test]
+fn a_reader_of_lmdb_that_has_waited_finds_the_pages_that_were_added_meanwhile() {
+    if !is_root() {
+        return skip("only root's mounts refresh a size in the kernel");
+    }
+    let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
+    let mut mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
+    let [mut writer, mut reader] = load_beside(&mut mounts, "mdb_dump -p db");
+    (0..200).for_each(|key| writeln!(writer.input, "{key}\n{key:01000}").unwrap());
+    writer.end();
+    reader.process.wait_for_line(" 199", SOON);
+    reader.end();
+}
+
+#[test]
 fn lmdb_commits_nothing_on_a_mount_that_has_lost_the_database_with_its_session() {
     let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
     let mut mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
-    let [Fed { mut process, mut input }, second] = two_loaders(&mut mounts);
+    let [Fed { mut process, mut input }, second] = load_beside(&mut mounts, LOAD);
     mounts[0].sync();
     mounts[0].process().signal(Signal::STOP);
     second.end();
