@@ -167,6 +167,8 @@ fn mode(lock: &LockRow) -> &'static str {
 
 fn bytes(lock: &LockRow) -> String {
     match (lock.start, lock.end) {
+        // Only a mount's own locks lie beyond the end of all files.
+        (start, _) if start > i64::MAX as u64 => "database".into(),
         (0, end) if end >= i64::MAX as u64 => "all".into(),
         (start, end) if end >= i64::MAX as u64 => format!("{start}.."),
         (start, end) => format!("{start}..{end}"),
