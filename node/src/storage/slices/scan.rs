@@ -15,10 +15,10 @@ use super::error::{SliceError, if_readable};
 use super::files::{Files, punch, read_up_to};
 use super::index::Index;
 use super::location::{ALIGN, Location};
-use super::record::{self, BLOCK, HEADER_MAX, Header};
+use super::record::{self, HEADER_MAX, Header};
 use crate::storage::sync_and_uncache;
 use baton_core::types::SliceId;
-use baton_proto::checksum::crc32c;
+use baton_proto::sums;
 use rustix::fs::{SeekFrom, seek};
 use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
@@ -220,5 +220,5 @@ fn next_data(file: &File, at: u64) -> io::Result<Option<u64>> {
 /// Returns the number of a record's blocks that match their checksums.
 fn good_blocks(file: &File, location: Location, header: &Header) -> io::Result<usize> {
     let data = read_up_to(file, header.len as usize, location.offset() + record::data_start(header.len))?;
-    Ok(data.chunks(BLOCK).zip(&header.sums).filter(|(block, sum)| crc32c(block) == **sum).count())
+    Ok(sums(&data).iter().zip(&header.sums).filter(|(found, stored)| found == stored).count())
 }
