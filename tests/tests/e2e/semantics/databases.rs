@@ -1,5 +1,6 @@
 //! Databases whose processes share their memory through a mapped file. Only one mount at a time may have them open.
 
+use super::locks::two;
 use baton_tests::harness::{
     Cluster, Mount, Process, eventually, folder, is_root, program, sh, skip, try_sh, with_baton,
 };
@@ -49,19 +50,14 @@ fn wait_for_warning(mount: &mut Mount, words: &str) {
     eventually(&format!("the mount says {words:?}"), SOON, || mount.process().said().contains(words).then_some(()));
 }
 
-/// Returns two mounts with a database in WAL mode.
-fn with_sqlite(cluster: &Cluster) -> [Mount; 2] {
-    let mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
-    sh(mounts[0].dir(), "mkdir app; sqlite3 app/db 'pragma journal_mode = wal; create table t (v)'");
-    mounts
-}
-
+const NEW_TABLE: &str = "mkdir app; sqlite3 app/db 'pragma journal_mode = wal; create table t (v)'";
 const ALL_ROWS: &str = "sqlite3 app/db 'pragma integrity_check; select group_concat(v) from t'";
 
 #[test]
 fn sqlite_in_wal_mode_is_refused_on_a_second_mount_until_the_last_process_of_the_first_has_ended() {
     let Some(cluster) = program("sqlite3").map(|_| Cluster::start()) else { return };
-    let [a, mut b] = with_sqlite(&cluster);
+    let (a, mut b) = two(&cluster);
+    sh(a.dir(), NEW_TABLE);
     let [mut first, mut second] = [(); 2].map(|()| Fed::start(&a, "sqlite3 app/db"));
     first.insert("one");
     second.insert("two");
@@ -79,7 +75,8 @@ fn sqlite_in_wal_mode_is_refused_on_a_second_mount_until_the_last_process_of_the
 #[test]
 fn sqlite_in_wal_mode_goes_on_with_all_commits_after_the_death_of_the_first_mount() {
     let Some(cluster) = program("sqlite3").map(|_| Cluster::start()) else { return };
-    let [mut a, mut b] = with_sqlite(&cluster);
+    let (mut a, mut b) = two(&cluster);
+    sh(a.dir(), NEW_TABLE);
     let mut first = Fed::start(&a, "sqlite3 app/db");
     first.insert("one");
     let mut reader = Fed::start(&b, &format!("sh -c \"until {ALL_ROWS}; do :; done\""));
@@ -93,7 +90,8 @@ fn sqlite_in_wal_mode_goes_on_with_all_commits_after_the_death_of_the_first_moun
 #[test]
 fn read_only_mounts_share_a_database_in_wal_mode() {
     let Some(cluster) = program("sqlite3").map(|_| Cluster::start()) else { return };
-    let [writer, _] = with_sqlite(&cluster);
+    let writer = cluster.mount();
+    sh(writer.dir(), NEW_TABLE);
     sh(writer.dir(), "sqlite3 app/db '.filectrl persist_wal 1' \"insert into t values ('one')\"");
     let [a, b] = [(); 2].map(|()| Mount::start_with(&cluster.addresses(), &["-o", "ro"]));
     let mut first = Fed::start(&a, "sqlite3 app/db");
@@ -102,14 +100,14 @@ fn read_only_mounts_share_a_database_in_wal_mode() {
     first.end();
 }
 
-/// Opens a new LMDB database on the first mount, and then with this program on the second, where it has to wait.
-fn load_beside([a, b]: &mut [Mount; 2], program: &str) -> [Fed; 2] {
+/// Opens a new LMDB database on the first mount, and then with this line on the second, where it has to wait.
+fn load_beside(a: &Mount, b: &mut Mount, line: &str) -> [Fed; 2] {
     sh(a.dir(), "mkdir db");
     let first = Fed::start(a, LOAD);
     eventually("the database is open", SOON, || a.path("db/data.mdb").metadata().ok().filter(|data| data.len() > 0));
-    // This kernel then knows the names from a listing, and looks none of them up.
+    // This kernel may then know the names from a listing, and look none of them up.
     sh(b.dir(), "for i in 1 2 3; do ls -l db; done");
-    let mut second = Fed::start(b, program);
+    let mut second = Fed::start(b, line);
     writeln!(second.input, "second\n2").unwrap();
     wait_for_warning(b, "another mount has lock.mdb open");
     [first, second]
@@ -121,14 +119,14 @@ const ALL_KEYS: &str = "mdb_dump -p db | grep '^ '";
 #[test]
 fn lmdb_waits_on_a_second_mount_until_the_first_has_closed_the_database() {
     let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
-    let mut mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
-    let [mut first, second] = load_beside(&mut mounts, LOAD);
-    let locks = sh(mounts[0].dir(), &(with_baton(&cluster.addresses()) + "baton lock ls"));
+    let (a, mut b) = two(&cluster);
+    let [mut first, second] = load_beside(&a, &mut b, LOAD);
+    let locks = sh(a.dir(), &(with_baton(&cluster.addresses()) + "baton lock ls"));
     assert!(locks.contains("exclusive database"), "{locks}");
     writeln!(first.input, "first\n1").unwrap();
     first.end();
     second.end();
-    assert_eq!(sh(mounts[0].dir(), ALL_KEYS), " first\n 1\n second\n 2\n");
+    assert_eq!(sh(a.dir(), ALL_KEYS), " first\n 1\n second\n 2\n");
 }
 
 #[test]
@@ -137,8 +135,8 @@ fn a_reader_of_lmdb_that_has_waited_finds_the_pages_that_were_added_meanwhile() 
         return skip("only root's mounts refresh a size in the kernel");
     }
     let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
-    let mut mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
-    let [mut writer, mut reader] = load_beside(&mut mounts, "mdb_dump -p db");
+    let (a, mut b) = two(&cluster);
+    let [mut writer, mut reader] = load_beside(&a, &mut b, "mdb_dump -p db");
     (0..200).for_each(|key| writeln!(writer.input, "{key}\n{key:01000}").unwrap());
     writer.end();
     reader.process.wait_for_line(" 199", SOON);
@@ -148,17 +146,17 @@ fn a_reader_of_lmdb_that_has_waited_finds_the_pages_that_were_added_meanwhile() 
 #[test]
 fn lmdb_commits_nothing_on_a_mount_that_has_lost_the_database_with_its_session() {
     let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
-    let mut mounts = [cluster.mount(), cluster.mount_by(&[2, 3])];
-    let [Fed { mut process, mut input }, second] = load_beside(&mut mounts, LOAD);
-    mounts[0].sync();
-    mounts[0].process().signal(Signal::STOP);
+    let (mut a, mut b) = two(&cluster);
+    let [Fed { mut process, mut input }, second] = load_beside(&a, &mut b, LOAD);
+    a.sync();
+    a.process().signal(Signal::STOP);
     second.end();
-    mounts[0].process().signal(Signal::CONT);
+    a.process().signal(Signal::CONT);
     // The mount has a new session when it answers again.
-    eventually("the mount works again", SOON, || std::fs::write(mounts[0].path("other"), "x").ok());
+    eventually("the mount works again", SOON, || std::fs::write(a.path("other"), "x").ok());
     writeln!(input, "first\n1").unwrap();
     drop(input);
     process.wait_for_end(SOON);
-    assert_eq!(sh(mounts[1].dir(), ALL_KEYS), " second\n 2\n");
+    assert_eq!(sh(b.dir(), ALL_KEYS), " second\n 2\n");
     assert!(process.said().contains("Input/output error"), "{}", process.said());
 }

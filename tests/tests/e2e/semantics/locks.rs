@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(240);
 
-fn two(cluster: &Cluster) -> (Mount, Mount) {
+pub(super) fn two(cluster: &Cluster) -> (Mount, Mount) {
     (cluster.mount(), cluster.mount_by(&[2, 3]))
 }
 
