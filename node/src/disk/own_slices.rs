@@ -108,13 +108,17 @@ impl OwnSlices {
         self.act(&self.reads, get).await
     }
 
-    /// Returns the checksum of a whole slice, read back from the disk.
+    /// Returns the checksum of a whole slice, read back from the disk. A disk that does not answer counts as busy afterwards.
     pub(crate) async fn checksum(&self, id: SliceId, len: u32) -> Result<u32, SliceFault> {
         let sum = move |store: &SliceStore, _: &Room| {
             let whole = store.read_back(id, len).map_err(|error| fault_of(&error))?;
             Ok(crc32c(whole.data()))
         };
-        self.act(&self.reads, sum).await
+        let checksum = self.act(&self.reads, sum).await;
+        if checksum == Err(SliceFault::Unreachable) {
+            self.note_late();
+        }
+        checksum
     }
 
     pub(crate) fn memory_for(&self, len: usize) -> Option<Buffer> {

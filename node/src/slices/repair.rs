@@ -182,9 +182,15 @@ impl Repair {
 async fn fetch(slices: Arc<Slices>, own: Arc<OwnSlices>, events: Events, order: Replication) -> Made {
     let Replication { id, len, nodes, .. } = &order;
     // The cluster may drop another replica for this one, so this one is read back first.
-    if own.is_good(*id) && own.checksum(*id, *len).await.is_ok() {
-        tell(&events, &order);
-        return Made::Known;
+    if own.is_good(*id) {
+        if own.checksum(*id, *len).await.is_ok() {
+            tell(&events, &order);
+            return Made::Known;
+        }
+        // A disk that does not answer may have a good replica, so it gets no new one to write.
+        if own.is_busy() {
+            return Made::Nothing;
+        }
     }
     let was_damaged = own.contains(*id) && !own.is_good(*id);
     match slices.replicate_here(*id, *len, nodes).await {

@@ -42,23 +42,15 @@ pub(super) async fn verify(
             let now = reader.with_state(|state| state.get(&Key::Slice(id)))?;
             Ok::<_, Fault>(matches!(now, Some(Value::Slice(now)) if now.nodes.contains(&me)))
         };
-        let mut replica = VerifiedReplica { id, checksum: checksum_of(own, id, info.len).await, mended: false };
+        let mut replica = VerifiedReplica { id, checksum: own.checksum(id, info.len).await, mended: false };
         // A disk that does not answer may have a good replica, so it gets no new one to write.
         if replica.checksum.is_err() && mend && !own.is_busy() && is_still_here()? {
             replica.mended = replicas.replicate_here(id, info.len, &info.nodes).await.is_ok();
-            replica.checksum = checksum_of(own, id, info.len).await;
+            replica.checksum = own.checksum(id, info.len).await;
         }
         if replica.checksum.is_ok() || is_still_here()? {
             read_back.push(replica);
         }
     }
     Ok((read_back, last.filter(|_| full)))
-}
-
-async fn checksum_of(own: &OwnSlices, id: SliceId, len: u32) -> Result<u32, SliceFault> {
-    let checksum = own.checksum(id, len).await;
-    if checksum == Err(SliceFault::Unreachable) {
-        own.note_late();
-    }
-    checksum
 }
