@@ -510,6 +510,12 @@ impl Caller for Calls {
         self.0.forget_at_once(ino);
     }
 
+    fn write_back(&self, ino: Ino, part: Part) {
+        if let Some(kernel) = self.0.kernel.get() {
+            kernel.write_back(ino, part);
+        }
+    }
+
     fn mounted(&self, device: Device) -> std::io::Result<()> {
         self.0.set_kernel(device)
     }

@@ -1,6 +1,7 @@
 //! Programs on a real mount, whose file system is in this process.
 
 mod group_commit;
+mod mixed_writes;
 mod refresh;
 mod rights;
 mod sizes;

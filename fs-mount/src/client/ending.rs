@@ -34,7 +34,7 @@ impl Client {
 
     fn write_back(&self) {
         let (Some(kernel), files) = (self.kernel.get(), self.lock().open_for_writing()) else { return };
-        files.into_iter().for_each(|file| kernel.write_back(file));
+        files.into_iter().for_each(|file| kernel.write_back(file, (0, u64::MAX)));
     }
 
     /// Makes a failed write of mapped pages count as a loss if the mount is ending, because no program can repeat it then.

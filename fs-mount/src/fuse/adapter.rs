@@ -365,7 +365,10 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _flush: bool,
         reply: ReplyEmpty,
     ) {
-        self.sizes.released(self.root.ino(number));
+        let ino = self.root.ino(number);
+        if self.sizes.released(ino) {
+            self.mixed_writes.closed(ino);
+        }
         self.carry(request, Ok(Call::Release(answer::handle(fh))), reply, answer::empty);
     }
 

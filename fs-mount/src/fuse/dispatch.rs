@@ -7,6 +7,7 @@ use super::databases::Databases;
 use super::group_commit::GroupCommit;
 use super::inode::Inodes;
 use super::listing::Capacity;
+use super::mixed_writes::MixedWrites;
 use super::moves::Moves;
 use super::polling::Polling;
 use super::refresh::Refresher;
@@ -33,7 +34,7 @@ pub struct Adapter<C: Caller> {
     pub(super) sizes: Arc<Sizes>,
     refresher: Arc<Refresher>,
     pub(super) moves: Arc<Moves>,
-    databases: Arc<Databases>,
+    pub(super) mixed_writes: Arc<MixedWrites>,
     pub(super) copy_ups: Arc<CopyUps>,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
@@ -50,6 +51,7 @@ impl<C: Caller> Adapter<C> {
         let sizes = Arc::new(Sizes::new(refresher.clone(), inodes.clone()));
         let moves = Arc::new(Moves::new(caller.clone(), refresher.clone(), inodes.clone()));
         let databases = Arc::new(Databases::new(moves.clone(), refresher.clone(), read_only));
+        let mixed_writes = Arc::new(MixedWrites::new(caller.clone(), databases));
         Adapter {
             caller,
             root,
@@ -61,7 +63,7 @@ impl<C: Caller> Adapter<C> {
             sizes,
             refresher,
             moves,
-            databases,
+            mixed_writes,
             copy_ups,
             room,
             polling,
@@ -95,7 +97,7 @@ impl<C: Caller> Adapter<C> {
             done(result, kept);
             drop(under_way);
         };
-        self.databases.call(who, call, Box::new(done));
+        self.mixed_writes.call(who, call, Box::new(done));
         if watched.strong_count() == 0 {
             self.polling.await_request();
         }

@@ -23,7 +23,7 @@ use rustix::io::Errno;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, RwLock, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -85,6 +85,8 @@ pub struct Kernel {
     device: Arc<Device>,
     /// One thread each for attributes, pages and names; `None` when the mount is about to end.
     threads: Mutex<Option<[Thread; 3]>>,
+    /// Other threads hold this lock during their notices about pages.
+    is_finished: RwLock<bool>,
 }
 
 struct Thread {
@@ -105,7 +107,7 @@ impl Kernel {
         };
         let names = start("baton-forget-n", None)?;
         let threads = [start("baton-forget", Some(names.tell.clone()))?, start("baton-forget-p", None)?, names];
-        Ok(Kernel { device, threads: Mutex::new(Some(threads)) })
+        Ok(Kernel { device, threads: Mutex::new(Some(threads)), is_finished: RwLock::default() })
     }
 
     /// Makes the kernel forget an object's attributes, during a request of the kernel about that object. This never
@@ -116,13 +118,17 @@ impl Kernel {
         let _gone = self.device.tell(&inode_notice(self.device.root.number(ino), -1, 0));
     }
 
-    /// Has the kernel write the pages of a file that programs have changed through mappings, and forget all of them.
-    /// Returns when the mount has answered these writes.
-    pub fn write_back(&self, ino: Ino) {
+    /// Has the kernel write the pages that programs have changed through mappings, and forget all pages in this part of a
+    /// file. Returns when the mount has answered these writes.
+    pub fn write_back(&self, ino: Ino, part: Part) {
+        let is_finished = unpoisoned(self.is_finished.read());
+        if *is_finished {
+            return;
+        }
         if let Some(replies) = self.device.replies.upgrade() {
             replies.wait_for_pages(ino);
         }
-        let _gone = self.device.tell(&pages_notice(self.device.root.number(ino), (0, u64::MAX)));
+        let _gone = self.device.tell(&pages_notice(self.device.root.number(ino), part));
     }
 
     pub fn forget(&self, what: Forget) {
@@ -140,6 +146,7 @@ impl Kernel {
     /// Waits until the kernel has carried out all notices, and sends no more. If the process ended during a notice, the
     /// thread would stay in the kernel and keep the device open, and the kernel would go on waiting for answers.
     pub fn finish(&self) {
+        *unpoisoned(self.is_finished.write()) = true;
         let threads = unpoisoned(self.threads.lock()).take();
         for Thread { tell, runs } in threads.into_iter().flatten() {
             drop(tell);

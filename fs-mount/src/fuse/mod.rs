@@ -23,6 +23,7 @@
 //!   attributes whose update it has dropped ([`refresh`]). A query waits while the kernel [`moves`] a directory.
 //! * The kernel checks permissions (`default_permissions`) by the attributes in its cache. The operation checks
 //!   permissions again, for the user whom the call names.
+//! * A mapped page does not undo a `write` of this mount ([`mixed_writes`]).
 //! * Only one mount at a time has the [`databases`] open whose processes share a mapping.
 //! * A change of the owner removes a program's privileges, except in the [`copy_ups`] of overlayfs.
 //! * Inode numbers are never used twice, so only a directory that the kernel takes for dead needs new [`generations`].
@@ -46,6 +47,7 @@ mod inode;
 mod kernel;
 mod listing;
 mod lock_kind;
+mod mixed_writes;
 mod mounted;
 mod mountinfo;
 mod moves;
@@ -72,7 +74,7 @@ pub use root::Root;
 pub use source::Source;
 pub use who::{Who, groups_of};
 
-use baton_core::mount::{Call, Done, Handle};
+use baton_core::mount::{Call, Done, Handle, Part};
 use baton_core::types::{Errno, Ino};
 
 /// The function that receives a call's result.
@@ -110,6 +112,9 @@ pub trait Caller: Send + Sync + 'static {
 
     /// Makes the kernel forget an object's attributes, during a request of the kernel about that object.
     fn forget_at_once(&self, _ino: Ino) {}
+
+    /// Has the kernel write the changed pages in a part of a file, and forget all pages there. Waits for these writes.
+    fn write_back(&self, _ino: Ino, _part: Part) {}
 
     /// Takes the device for notices to the kernel, before the first call.
     fn mounted(&self, _device: Device) -> std::io::Result<()> {

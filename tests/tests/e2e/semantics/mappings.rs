@@ -91,3 +91,32 @@ def trimmed(name, file, there):
 "#;
     run("fsync", script);
 }
+
+#[test]
+fn no_write_is_lost_while_another_process_stores_into_the_same_page() {
+    let script = r#"
+file = os.open("mixed", os.O_RDWR | os.O_CREAT)
+os.ftruncate(file, 4096)
+mapped, has_ended = mmap.mmap(file, 4096), mmap.mmap(-1, 1)
+if os.fork() == 0:
+    for stored in range(1_000_000):
+        if has_ended[0] or mapped[0] != stored % 256:
+            break
+        mapped[0] = (stored + 1) % 256
+        time.sleep(0.0001)
+    os._exit(not has_ended[0])
+try:
+    for offset in range(1, 1000):
+        os.pwrite(file, b"w", offset)
+        assert mapped[offset] == ord("w"), f"the mapping lacks write {offset}"
+        time.sleep(0.0003)
+finally:
+    has_ended[0] = 1
+assert os.wait()[1] == 0, "a store was lost"
+mapped.flush()
+assert content(f"{sys.argv[1]}/mixed")[1:1000] == b"w" * 999
+"#;
+    for durable in ["fsync", "op"] {
+        run(durable, script);
+    }
+}
