@@ -305,5 +305,11 @@ fn a_search_through_very_many_extents_comes_to_its_end() {
     let mut seek = Seek { ino: world.file, offset: 0, what: SeekFor::Data };
     assert_eq!(once(&mut world.store, &seek), Ok(Answer::Offset(SLICES_FROM)));
     (seek.ino, seek.what) = (world.other, SeekFor::Hole);
-    assert_eq!(once(&mut world.store, &seek), Ok(Answer::Offset(1)));
+    let found = loop {
+        match once(&mut world.store, &seek) {
+            Ok(Answer::UpTo(next)) if next > seek.offset => seek.offset = next,
+            found => break found,
+        }
+    };
+    assert_eq!(found, Ok(Answer::Offset((2 * BYTES).next_multiple_of(4_096))));
 }

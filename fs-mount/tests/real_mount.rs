@@ -152,11 +152,11 @@ fn extended_attributes_are_kept() {
 }
 
 #[test]
-fn holes_are_made_and_found() {
+fn holes_are_made_and_found_in_whole_blocks() {
     let fs = Fs::new();
     let file = OpenOptions::new().read(true).write(true).create_new(true).open(fs.path("f")).unwrap();
-    file.write_all_at(&[1; 4096], 0).unwrap();
-    file.write_all_at(&[2; 4096], 1 << 20).unwrap();
+    file.write_all_at(&[1; 100], 0).unwrap();
+    file.write_all_at(&[2; 100], (1 << 20) + 1_000).unwrap();
     assert_eq!(rustix::fs::seek(&file, SeekFrom::Hole(0)), Ok(4096));
     assert_eq!(rustix::fs::seek(&file, SeekFrom::Data(4096)), Ok(1 << 20));
     let punch = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
