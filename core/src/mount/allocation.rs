@@ -1,14 +1,14 @@
 //! # The allocated ranges of a delegated file
 //!
 //! A write makes a file's allocated size grow by the holes that it fills, so a holder has to know these. The inode shows
-//! whether a file has none. From there, the holder follows the holes that its own writes and truncations leave.
-//! Assemblers and linkers write every file in this way.
+//! whether a file has none. From there, the holder follows the holes that its own writes, truncations and calls of `fallocate` leave.
+//! Assemblers and linkers write every file in this way, and RocksDB reserves room beyond the end of its log.
 //!
 //! Operations see each range as one extent, whatever pieces the nodes have there.
 //!
 //! Invariant: the ranges do not touch each other, and they count for one version of the content only.
 
-use crate::meta::ops::{SetAttr, Write, WriteAt};
+use crate::meta::ops::{Fallocate, FallocateHow, SetAttr, Write, WriteAt};
 use crate::meta::{Content, Extent, Inode, Key, Op, Value};
 use crate::types::{Ino, Version};
 use std::collections::BTreeMap;
@@ -70,5 +70,22 @@ impl Allocation {
             self.starts.insert(adjacent.map_or(end, |(end, _)| *end), start);
         }
         (self.content, self.allocated) = (file.content, file.allocated);
+    }
+
+    /// Applies an `fallocate` that the nodes have finished. They send no extents with their reply.
+    pub(super) fn follow_fallocate(&mut self, op: &Fallocate) {
+        let (from, to) = (op.offset, op.offset.saturating_add(op.len));
+        let (mut first, mut last) = (from, to);
+        while let Some((&end, &start)) = self.starts.range(from..).next().filter(|(_, start)| **start <= to) {
+            self.starts.remove(&end);
+            self.allocated -= end - start;
+            (first, last) = (first.min(start), last.max(end));
+        }
+        let left = if op.how == FallocateHow::PunchHole { &[first..from, to..last][..] } else { &[first..last] };
+        for range in left.iter().filter(|range| !range.is_empty()) {
+            self.starts.insert(range.end, range.start);
+            self.allocated += range.end - range.start;
+        }
+        self.content = self.content.next();
     }
 }

@@ -8,7 +8,7 @@ use super::allocation::Allocation;
 use super::xattrs::Xattrs;
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;
-use crate::meta::ops::{Write, WriteAt};
+use crate::meta::ops::{Fallocate, Write, WriteAt};
 use crate::meta::{Entry, Fault, Inode, Key, Op, Store, Value};
 use crate::types::{Cookie, HintedMap, Ino, Kind, Name, Version};
 use std::borrow::Cow;
@@ -192,15 +192,26 @@ impl Records {
         (file.inode, file.used) = (after, now);
     }
 
-    /// Follows a change of a file whose ranges were known before.
+    /// Follows an `fallocate` of the nodes, before the records in their reply are kept.
+    pub(super) fn follow_fallocate(&mut self, op: &Fallocate) {
+        self.change_allocation(op.ino, |known| known.follow_fallocate(op));
+    }
+
     fn keep_allocation(&mut self, ino: Ino, changes: &BTreeMap<Key, Option<Value>>) {
-        let known = self.take_allocation(ino);
-        if let Some(Some(Value::Inode(after))) = changes.get(&Key::Inode(ino))
-            && !after.is_dense()
-            && let Some(mut known) = self.inode(ino).filter(|file| file.is_dense()).map(Allocation::of_dense).or(known)
-            && self.ranges + known.count() < RANGES_MAX
-        {
-            known.follow(changes, after);
+        match changes.get(&Key::Inode(ino)) {
+            Some(Some(Value::Inode(after))) if !after.is_dense() => {
+                self.change_allocation(ino, |known| known.follow(changes, after));
+            }
+            _ => drop(self.take_allocation(ino)),
+        }
+    }
+
+    /// Follows a change of a file whose ranges were known before.
+    fn change_allocation(&mut self, ino: Ino, change: impl FnOnce(&mut Allocation)) {
+        let (sparse, Some(file)) = (self.take_allocation(ino), self.inode(ino)) else { return };
+        let known = if file.is_dense() { Some(Allocation::of_dense(file)) } else { sparse };
+        if let Some(mut known) = known.filter(|known| known.is_of(file) && self.ranges + known.count() < RANGES_MAX) {
+            change(&mut known);
             self.ranges += known.count();
             self.sparse.insert(ino, known);
         }

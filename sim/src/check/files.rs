@@ -193,6 +193,7 @@ fn after(file: &File, group: &Group, record: &Record) -> Option<File> {
             file.put(offset, vec![Piece { len: *len, id: *id, at: 0 }])
         }
         Act::Truncate { size, .. } => file.resize(*size),
+        Act::Allocate { keep_size: true, .. } => file.clone(),
         Act::Allocate { offset, len, .. } => file.resize(size.max(offset + len)),
         Act::Punch { offset, len, .. } => {
             let end = (offset + len).min(size);

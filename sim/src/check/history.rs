@@ -86,6 +86,7 @@ pub enum Act {
         ino: Ino,
         offset: u64,
         len: u64,
+        keep_size: bool,
     },
     CopyWithin {
         ino: Ino,

@@ -139,9 +139,10 @@ impl Kernel {
                 self.written.insert(*ino);
                 self.drop_answers_under_way(*ino);
             }
-            (Act::Allocate { ino, .. } | Act::Copy { ino, .. } | Act::CopyWithin { ino, .. }, Ok(_)) => {
-                self.drop_answers_under_way(*ino)
-            }
+            (
+                Act::Allocate { ino, keep_size: false, .. } | Act::Copy { ino, .. } | Act::CopyWithin { ino, .. },
+                Ok(_),
+            ) => self.drop_answers_under_way(*ino),
             (Act::List { dir }, Ok(Done::Answer(Answer::Listing { entries, .. }))) if valid.entry > 0 => {
                 for entry in entries.iter().filter(|entry| valid.subdirectories || entry.kind != Kind::Directory) {
                     let found =

@@ -107,7 +107,7 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, process: &Process) -> C
         Act::Read { ino, offset, len } => Call::Read { ino, offset, len: len as u32, pages: false },
         Act::Truncate { ino, size } => op(setattr(ino, size).into()),
         Act::Punch { ino, offset, len } => fallocate(ino, offset, len, FallocateHow::PunchHole, true),
-        Act::Allocate { ino, offset, len } => fallocate(ino, offset, len, FallocateHow::Allocate, false),
+        Act::Allocate { ino, offset, len, keep_size } => fallocate(ino, offset, len, FallocateHow::Allocate, keep_size),
         Act::CopyWithin { ino, from, to, len } => {
             op(CopyRange { from: ino, from_offset: from, to: ino, to_offset: to, len }.into())
         }

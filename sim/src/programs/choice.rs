@@ -223,7 +223,10 @@ fn file_act(rng: &mut Rng, ino: Ino) -> Act {
         6..=10 => Act::Read { ino, offset, len: if rng.one_in(4) { SIZE_MAX } else { rng.range(1, 8_000) } },
         11 => Act::Truncate { ino, size: offset },
         12 => Act::Punch { ino, offset, len: rng.range(1, 10_000) },
-        13 => Act::Allocate { ino, offset, len: rng.range(1, 10_000) },
+        13 => {
+            let len = rng.range(1, 10_000);
+            Act::Allocate { ino, offset, len, keep_size: len.is_multiple_of(2) }
+        }
         14 => {
             Act::CopyWithin { ino, from: rng.range(0, 5_000), to: rng.range(10_000, 20_000), len: rng.range(1, 5_000) }
         }

@@ -259,6 +259,9 @@ impl Delegations {
         if let Reply::Done(Answer::Records { answer, records }) = reply {
             let records = delegation::decode(&records)?;
             let has_written = matches!(*answer, Answer::Written { .. }) && !records.is_empty();
+            if let (Op::Fallocate(fallocate), Answer::Attr(_)) = (op.plain(), &*answer) {
+                self.records.follow_fallocate(fallocate);
+            }
             self.records.keep(records, now);
             if has_written && let Op::Write(write) = op.plain() {
                 self.records.was_written(write.ino);

@@ -308,6 +308,31 @@ mod tests {
         is_decided
     }
 
+    proptest! {
+        #[test]
+        fn only_an_fallocate_waits_and_the_changes_after_it_have_the_allocated_size_of_the_state(
+            steps in prop::collection::vec((0..6usize, 0..20u64, 1..5u64), 1..40),
+        ) {
+            use FallocateHow::{Allocate, PunchHole, ZeroRange};
+            let (mut world, records) = empty();
+            let mut holder = Delegations { records, ..Delegations::default() };
+            for (kind, offset, len) in steps.into_iter().map(|(kind, at, len)| (kind, at * 1_000, len * 1_000)) {
+                let op = match [(Allocate, true), (Allocate, false), (PunchHole, true), (ZeroRange, true)].get(kind) {
+                    Some(&(how, keep_size)) => Fallocate { ino: FILE, offset, len, how, keep_size }.into(),
+                    None if kind == 4 => write(offset, len),
+                    None => truncate(offset),
+                };
+                prop_assert_eq!(decide_or_forward(&mut world, &mut holder, op), kind >= 4);
+                let (file, sizes) = (world.inode(FILE), |file: &Inode| (file.size, file.allocated, file.content));
+                prop_assert_eq!(holder.records.inode(FILE).map(sizes), Some(sizes(&file)));
+                // Room beyond the end can hide the holes (docs/semantics, reserved space).
+                if file.is_dense() && world.store.0.keys().any(|key| matches!(key, Key::Extent(_, end) if *end > file.size)) {
+                    break;
+                }
+            }
+        }
+    }
+
     #[test]
     fn extended_attributes_hold_up_one_write_at_most() {
         let (mut world, records) = empty();

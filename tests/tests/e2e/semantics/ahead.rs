@@ -4,7 +4,7 @@ use baton_tests::harness::{
     Cluster, Delay, Mount, eventually, eventually_ok, folder, go_first, is_root, program, ran_alone, random, sh, skip,
     with_baton,
 };
-use rustix::fs::{FlockOperation, OFlags, fcntl_lock, flock};
+use rustix::fs::{FallocateFlags, FlockOperation, OFlags, fallocate, fcntl_lock, flock};
 use rustix::io::{Errno, ReadWriteFlags, pwritev2};
 use rustix::process::{FlockType, Signal, fcntl_getlk};
 use std::fs::{self, File};
@@ -169,6 +169,30 @@ fn files_with_holes_or_without_a_name_are_written_ahead() {
             if commits < WRITES / 4 { Ok(()) } else { Err(format!("{commits} commits")) }
         });
     }
+    cluster.assert_sound();
+}
+
+/// RocksDB reserves room beyond the end of its log, and `mkfs` punches holes into a new image.
+#[test]
+fn a_file_is_written_ahead_after_an_fallocate() {
+    const WRITES: u64 = 200;
+    go_first();
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut names = (0..).map(|number| number.to_string());
+    // On a busy machine a lease may run out, and then each change waits.
+    eventually_ok(PATIENCE, || {
+        let name = names.next().unwrap();
+        let (mut file, before) = (File::create_new(a.path(&name)).unwrap(), a.received("replies"));
+        for (offset, how) in [(0, FallocateFlags::empty()), (1 << 19, FallocateFlags::PUNCH_HOLE)] {
+            fallocate(&file, how | FallocateFlags::KEEP_SIZE, offset, 1 << 20).unwrap();
+            (0..WRITES).for_each(|_| file.write_all(b"entry").unwrap());
+        }
+        let (commits, blocks) = (a.received("replies") - before, file.metadata().unwrap().blocks());
+        assert!(fs::read(b.path(&name)).unwrap() == b"entry".repeat(2 * WRITES as usize));
+        assert_eq!([blocks, fs::metadata(b.path(&name)).unwrap().blocks()], [(1 << 19) / 512; 2]);
+        if commits < WRITES / 2 { Ok(()) } else { Err(format!("{commits} commits")) }
+    });
     cluster.assert_sound();
 }
 
