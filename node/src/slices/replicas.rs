@@ -109,22 +109,25 @@ impl Replicas {
     pub(super) async fn get(&self, part: SlicePart) -> Result<Summed, SliceFault> {
         match self.get_from_one(&part).await {
             Ok(bytes) => Ok(bytes),
-            Err(failures) => self.get_by_blocks(part, failures.damaged).await.ok_or(failures.gravest),
+            Err(failures) => self.get_by_blocks(part, failures).await,
         }
     }
 
     /// Puts a part together from several damaged replicas, if each of its blocks is good in one of them.
-    async fn get_by_blocks(&self, part: SlicePart, damaged: BTreeSet<NodeId>) -> Option<Summed> {
-        if damaged.len() < 2 {
-            return None;
+    async fn get_by_blocks(&self, part: SlicePart, failures: Failures) -> Result<Summed, SliceFault> {
+        if failures.damaged.len() < 2 {
+            return Err(failures.gravest);
         }
-        let (nodes, mut got) = (Vec::from_iter(damaged), Vec::new());
+        let (nodes, mut got) = (Vec::from_iter(failures.damaged.iter().copied()), Vec::new());
         // The last block comes first, because replicas that are too short count as damaged too.
         for (at, len) in blocks_of(part.at, part.len).rev() {
-            got.push(self.get_from_one(&SlicePart { id: part.id, at, len, nodes: nodes.clone() }).await.ok()?);
+            match self.get_from_one(&SlicePart { id: part.id, at, len, nodes: nodes.clone() }).await {
+                Ok(block) => got.push(block),
+                Err(more) => return Err(failures.and(more).gravest),
+            }
         }
         got.reverse();
-        Summed::join(&got)
+        Summed::join(&got).ok_or(failures.gravest)
     }
 
     /// Reads all of a part from one replica. This node's own disk is asked first. While the disk does not answer, the
@@ -188,7 +191,7 @@ impl Replicas {
         if nodes.contains(&self.me) && self.own.contains(id) {
             failures.damaged.insert(self.me);
         }
-        let joined = self.get_by_blocks(whole, failures.damaged).await.ok_or(failures.gravest)?;
+        let joined = self.get_by_blocks(whole, failures).await?;
         self.own.replace(id, joined).await
     }
 }
@@ -260,6 +263,47 @@ impl Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::Room;
+    use crate::peers::Later;
+    use crate::storage::SliceStore;
+    use crate::storage::state::snapshot::Part;
+    use baton_core::protocol::ToPeer;
+    use baton_core::types::{Members, SessionId};
+    use std::sync::mpsc::{Receiver, channel};
+
+    /// Peers whose replicas are damaged. The second node gives this answer when it is asked for a single block.
+    struct Damaged(SliceFault);
+
+    impl Peers for Damaged {
+        fn members(&self, _: &Members) {}
+
+        fn send(&self, _: NodeId, _: ToPeer) {}
+
+        fn snapshot(&self, _: NodeId) -> Receiver<Result<Part, String>> {
+            channel().1
+        }
+
+        fn put_slice(&self, _: NodeId, _: SliceId, _: Summed) -> Later<Result<(), SliceFault>> {
+            Box::pin(std::future::pending())
+        }
+
+        fn get_slice(&self, from: NodeId, part: SlicePart) -> Later<Result<Summed, SliceFault>> {
+            let fault = if (from, part.len as usize) == (NodeId(2), BLOCK) { self.0 } else { SliceFault::Damaged };
+            Box::pin(std::future::ready(Err(fault)))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_that_goes_away_while_blocks_are_joined_is_no_proof_of_damage() {
+        let (dir, bulk) = (tempfile::tempdir().unwrap(), tokio::runtime::Handle::current());
+        let store = Arc::new(SliceStore::open(dir.path()).unwrap().0);
+        let own = Arc::new(OwnSlices::new(store, Room::new(dir.path().to_owned()), bulk.clone()));
+        for fault in [SliceFault::Damaged, SliceFault::Unreachable] {
+            let replicas = Replicas::new(NodeId(3), own.clone(), Arc::new(Damaged(fault)), bulk.clone());
+            let (id, nodes) = (SliceId { session: SessionId(1), number: 1 }, vec![NodeId(1), NodeId(2)]);
+            assert_eq!(replicas.get(SlicePart { id, at: 0, len: 2 * BLOCK as u32, nodes }).await.err(), Some(fault));
+        }
+    }
 
     #[test]
     fn a_range_is_cut_only_at_the_borders_of_blocks() {
