@@ -24,8 +24,9 @@ pub(super) enum Compaction {
 impl Compaction {
     /// Decides by the size of the file, the bytes of its keys and values, and the free room on its disk.
     pub(super) fn of(file: u64, used: u64, free: u64) -> Compaction {
-        let copy = size_of_copy(used);
-        if file < 2 * copy + WORTH_GETTING || free >= copy + ROOM_SHORT {
+        // Short files take whole pages, which may be half empty.
+        let copy = 2 * used;
+        if file < 2 * size_of_copy(used) + WORTH_GETTING || free >= copy + ROOM_SHORT {
             Compaction::NotDue
         } else if free >= copy + 2 * ROOM_MIN {
             Compaction::ByCopy
@@ -38,7 +39,7 @@ impl Compaction {
     }
 }
 
-/// Estimates the size of a new file for this many bytes of keys and values.
+/// Estimates the usual size of a new file for this many bytes of keys and values.
 fn size_of_copy(used: u64) -> u64 {
     used + used / 2
 }
@@ -64,7 +65,7 @@ mod tests {
     fn a_state_of_any_size_is_copied_while_the_copy_fits() {
         let in_mib = |file: u64, used: u64, free: u64| Compaction::of(file << 20, used << 20, free << 20);
         for used in [10, 600, 20_000] {
-            let (file, copy) = (10 * used, used * 3 / 2);
+            let (file, copy) = (10 * used, 2 * used);
             let by_free_room =
                 [copy + 1_024, copy + 1_023, copy + 128, (copy + 127).min(1_023)].map(|free| in_mib(file, used, free));
             assert_eq!(

@@ -20,6 +20,8 @@ const CHECKPOINT_CHANGES: usize = 50_000;
 const CHECKPOINT_AFTER: Duration = Duration::from_secs(5);
 /// The interval at which the store thread checks whether the state's file should be smaller.
 const LOOK_FOR_ROOM: Duration = Duration::from_secs(10);
+/// The pause after a copy of the state that did not fit.
+const COPY_AGAIN: Duration = Duration::from_secs(600);
 
 pub(super) enum StoreJob {
     Apply {
@@ -46,8 +48,8 @@ pub(super) struct StoreThread {
     dirty: usize,
     soon: bool,
     since: Option<Instant>,
-    /// The time at which this thread last checked whether the state's file could be smaller.
-    looked: Instant,
+    /// The time at which this thread next checks whether the state's file could be smaller.
+    looks_at: Instant,
     has_asked_for_restart: bool,
 }
 
@@ -59,7 +61,6 @@ impl StoreThread {
         room: Room,
         events: Events,
     ) -> StoreThread {
-        let looked = Instant::now();
         StoreThread {
             log,
             state,
@@ -69,7 +70,7 @@ impl StoreThread {
             dirty: 0,
             soon: false,
             since: None,
-            looked,
+            looks_at: Instant::now() + LOOK_FOR_ROOM,
             has_asked_for_restart: false,
         }
     }
@@ -165,18 +166,21 @@ impl StoreThread {
 
     /// Compacts the state's file if the disk is short of room, and takes ballast again if it has plenty.
     fn make_room_if_short(&mut self) -> Result<(), StorageError> {
-        if self.looked.elapsed() < LOOK_FOR_ROOM {
+        if Instant::now() < self.looks_at {
             return Ok(());
         }
-        self.looked = Instant::now();
+        self.looks_at = Instant::now() + LOOK_FOR_ROOM;
         self.room.take_ballast();
         let Some(free) = self.room.free() else { return Ok(()) };
         let state = self.state.get();
         let (file, used) = state.size()?;
         let sizes = format!("{} MiB on the disk for {} MiB", file >> 20, used >> 20);
         match Compaction::of(file, used, free) {
-            Compaction::ByCopy => match state.copied() {
-                Err(error) if error.is_full() => tracing::warn!("cannot compact the state to make room: {error}"),
+            Compaction::ByCopy => match state.copied(|| self.room.is_there()) {
+                Err(error) if error.is_full() => {
+                    self.looks_at = Instant::now() + COPY_AGAIN;
+                    tracing::warn!("the state takes {sizes}, and the disk had no room for a smaller copy");
+                }
                 // Any later error stops the node, even a full disk: the copy may have replaced the old file already.
                 copy => {
                     let applied = self.goes_on_with(copy?.take_its_place(STATE_CACHE_BYTES)?);

@@ -151,7 +151,7 @@ fn bytes_of(state: &State) -> u64 {
 }
 
 fn written_anew(state: &State) -> State {
-    state.copied().unwrap().take_its_place(CACHE).unwrap()
+    state.copied(|| true).unwrap().take_its_place(CACHE).unwrap()
 }
 
 #[test]
@@ -165,6 +165,8 @@ fn a_state_of_which_most_was_deleted_is_written_anew_in_little_room() {
     state.checkpoint().unwrap();
     let ((before, bytes), model) = (state.size().unwrap(), all(&state));
     assert!(before > 4_000_000 && bytes < 50_000, "{before} bytes of file for {bytes}");
+    assert!(state.copied(|| false).is_err_and(|error| error.is_full()));
+    assert_eq!(std::fs::read_dir(&dir).unwrap().count(), 1, "the unfinished copy is gone");
     let anew = written_anew(&state);
     assert_eq!((anew.applied(), all(&anew), all(&state)), (mark(2), model.clone(), model.clone()));
     assert!(anew.size().unwrap().0 < before / 3, "{:?}", anew.size());

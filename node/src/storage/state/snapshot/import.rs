@@ -12,6 +12,7 @@ use baton_core::protocol::Written;
 use baton_proto::SPEAKS;
 use redb::{Database, Durability};
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 
@@ -165,10 +166,13 @@ impl State {
         import.seal(Some(over))?.take_its_place(cache_bytes)
     }
 
-    /// Copies the state to a new file without unused room.
-    pub fn copied(&self) -> Result<Sealed, StorageError> {
+    /// Copies the state to a new file without unused room. Fails as on a full disk as soon as `has_room` returns `false`.
+    pub fn copied(&self, has_room: impl Fn() -> bool) -> Result<Sealed, StorageError> {
         let mut import = Import::begin(&self.path)?;
         for part in self.export() {
+            if !has_room() {
+                return Err(StorageError::io("copy", &self.path)(ErrorKind::StorageFull.into()));
+            }
             import.add(part?)?;
         }
         import.seal(self.imported_over())
