@@ -2,6 +2,7 @@
 
 use baton_core::meta::CodecError;
 use baton_core::protocol::Unspoken;
+use rustix::io::Errno;
 use std::{
     io,
     path::{Path, PathBuf},
@@ -9,6 +10,12 @@ use std::{
 
 pub(super) fn no_room(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Whether the disk has failed to read, as with a bad sector, or the file system has found its own records damaged.
+/// Other errors say nothing about the bytes.
+pub(super) fn is_unreadable(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +59,14 @@ impl StorageError {
     pub(super) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StorageError {
         let path = path.to_owned();
         move |source| StorageError::Io { what, path, source }
+    }
+
+    /// Returns the same for reads. A file that [`is_unreadable`] counts as damaged, or the node could never start again.
+    pub(super) fn reading(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StorageError {
+        move |source| match is_unreadable(&source) {
+            true => StorageError::damaged(what, path, format!("the disk cannot read it: {source}")),
+            false => StorageError::io(what, path)(source),
+        }
     }
 
     pub(super) fn damaged(what: &'static str, path: &Path, why: impl ToString) -> StorageError {

@@ -5,6 +5,7 @@ use super::zeroing::Zeroing;
 use crate::storage::{Mark, StorageError};
 use raft::eraftpb::Entry;
 use raft_engine::{Command, Config, LogBatch, MessageExt, ReadableSize, RecoveryMode};
+use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Read};
 use std::ops::Range;
@@ -149,6 +150,12 @@ pub(super) fn open_error(what: &'static str, dir: &Path, error: raft_engine::Err
         raft_engine::Error::Io(source) if source.to_string().contains("ftruncate") => {
             StorageError::damaged(what, dir, "a batch in one of its older files is broken")
         }
+        // The engine keeps only the kind of the error, and the name of the call.
+        raft_engine::Error::Io(source)
+            if source.to_string() == "pread" && source.kind() == io::Error::from(Errno::IO).kind() =>
+        {
+            StorageError::reading(what, dir)(Errno::IO.into())
+        }
         error => engine_error(what, dir, error),
     }
 }
@@ -160,7 +167,7 @@ pub(super) fn engine_error(what: &'static str, dir: &Path, error: raft_engine::E
         Error::Other(why) if why.to_string().contains("another instance") => {
             StorageError::InUse { path: dir.to_owned() }
         }
-        Error::TryAgain(_) => StorageError::Io { what, path: dir.to_owned(), source: rustix::io::Errno::NOSPC.into() },
+        Error::TryAgain(_) => StorageError::Io { what, path: dir.to_owned(), source: Errno::NOSPC.into() },
         Error::Full | Error::InvalidArgument(_) => {
             StorageError::Refused { what, path: dir.to_owned(), why: error.to_string() }
         }

@@ -63,7 +63,7 @@ impl RaftLog {
         const WHAT: &str = "open the Raft log in";
         std::fs::create_dir_all(dir).map_err(StorageError::io("create the Raft log's folder", dir))?;
         prepare_files(dir).map_err(StorageError::io("sync the Raft log in", dir))?;
-        if has_a_damaged_header(dir).map_err(StorageError::io(WHAT, dir))? {
+        if has_a_damaged_header(dir).map_err(StorageError::reading(WHAT, dir))? {
             return Err(StorageError::damaged(WHAT, dir, "the header of one of its files is broken"));
         }
         let config = config(dir, file_bytes)?;

@@ -1,4 +1,4 @@
-use crate::storage::error::no_room;
+use crate::storage::error::{is_unreadable, no_room};
 use baton_core::limits::SLICE_MAX;
 use baton_core::types::SliceId;
 use rustix::io::Errno;
@@ -61,12 +61,6 @@ impl fmt::Display for Part {
             Part::Segment => f.write_str("its segment"),
         }
     }
-}
-
-/// Whether the disk has failed to read, as with a bad sector, or the file system has found its own records damaged.
-/// Other errors say nothing about the bytes.
-fn is_unreadable(error: &io::Error) -> bool {
-    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
 }
 
 /// Returns `None` for an error that [`is_unreadable`].

@@ -34,14 +34,19 @@ struct Sums {
 }
 
 impl CheckedFile {
-    /// Opens or makes the file. Returns `None` if another process has it open.
-    pub(super) fn open(path: &Path) -> io::Result<Option<CheckedFile>> {
+    /// Opens or makes the file, and syncs it. Returns `None` if another process has it open.
+    pub(super) fn lock(path: &Path) -> io::Result<Option<File>> {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         match file.try_lock() {
             Err(TryLockError::WouldBlock) => return Ok(None),
             outcome => outcome?,
         }
         sync_and_uncache(&file)?;
+        Ok(Some(file))
+    }
+
+    /// Reads the whole file for its sums.
+    pub(super) fn of(file: File) -> io::Result<CheckedFile> {
         let len = file.metadata()?.len();
         let mut of = Vec::with_capacity(blocks(len));
         let mut stride = vec![0; STRIDE];
@@ -50,7 +55,12 @@ impl CheckedFile {
             file.read_exact_at(part, start)?;
             of.extend(part.chunks(BLOCK).map(sum));
         }
-        Ok(Some(CheckedFile { file, sums: RwLock::new(Sums { len, of }) }))
+        Ok(CheckedFile { file, sums: RwLock::new(Sums { len, of }) })
+    }
+
+    #[cfg(test)]
+    pub(super) fn at(path: &Path) -> CheckedFile {
+        CheckedFile::of(CheckedFile::lock(path).unwrap().unwrap()).unwrap()
     }
 
     /// Reads the whole blocks around a range, and checks their sums. Also returns the offset of the range in these
@@ -169,8 +179,8 @@ mod tests {
     fn written_blocks_are_read_back_and_changed_ones_are_told() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
-        let file = CheckedFile::open(&path).unwrap().unwrap();
-        assert!(CheckedFile::open(&path).unwrap().is_none(), "it is open");
+        let file = CheckedFile::at(&path);
+        assert!(CheckedFile::lock(&path).unwrap().is_none(), "it is open");
         file.set_len(10_000).unwrap();
         let mut model = vec![0_u8; 10_000];
         for (number, (offset, len)) in
@@ -198,7 +208,7 @@ mod tests {
         assert_matches!(page, Err(BackendError::Io(why)) if why.kind() == io::ErrorKind::InvalidData);
         assert_eq!(read(&file, 8_192, 4096).unwrap(), model[8_192..]);
         drop(file);
-        let file = CheckedFile::open(&path).unwrap().unwrap();
+        let file = CheckedFile::at(&path);
         model[5_000] = 99;
         assert_eq!(
             read(&file, 0, 12_288).unwrap(),

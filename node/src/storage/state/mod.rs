@@ -60,8 +60,9 @@ impl State {
         const WHAT: &str = "open the state";
         leftover::remove(path)?;
         let new = !path.exists();
-        let file = CheckedFile::open(path).map_err(StorageError::io(WHAT, path))?;
+        let file = CheckedFile::lock(path).map_err(StorageError::io(WHAT, path))?;
         let file = file.ok_or_else(|| StorageError::InUse { path: path.to_owned() })?;
+        let file = CheckedFile::of(file).map_err(StorageError::reading(WHAT, path))?;
         let open = || {
             let mut db = Database::builder().set_cache_size(cache_bytes).create_with_backend(file)?;
             // This checks the whole file once. After that, `CheckedFile` finds every block that changes without a

@@ -478,7 +478,7 @@ fn an_import_cut_short_leaves_the_old_state() {
 /// Makes a state with one key and value, given in their form on the disk, and with the right seal.
 fn with_raw(dir: &TempDir, key: &[u8], value: &[u8]) {
     drop(open(dir));
-    let db = Database::builder().create_with_backend(CheckedFile::open(&path(dir)).unwrap().unwrap()).unwrap();
+    let db = Database::builder().create_with_backend(CheckedFile::at(&path(dir))).unwrap();
     let txn = db.begin_write().unwrap();
     txn.open_table(STATE).unwrap().insert(key, seal(key, value).as_slice()).unwrap();
     txn.commit().unwrap();
@@ -541,7 +541,7 @@ fn other_formats_are_named_older_or_newer() {
         let start = Part::Start { format, applied: mark(9) };
         let given = State::import(&path(&to), CACHE, 25, [Ok(start)]).err().unwrap();
         drop(open(&dir));
-        let db = Database::builder().create_with_backend(CheckedFile::open(&path(&dir)).unwrap().unwrap()).unwrap();
+        let db = Database::builder().create_with_backend(CheckedFile::at(&path(&dir))).unwrap();
         let txn = db.begin_write().unwrap();
         put_about(&mut txn.open_table(ABOUT).unwrap(), FORMAT_KEY, &format.to_le_bytes()).unwrap();
         txn.commit().unwrap();

@@ -1,7 +1,7 @@
 //! Disks without room.
 
 use baton_core::types::{SessionId, SliceId};
-use baton_node::storage::{Cache, LogWrite, RaftLog, SliceError, SliceStore};
+use baton_node::storage::{Cache, LogWrite, RaftLog, SliceError, SliceStore, State, StorageError};
 use baton_proto::Summed;
 use baton_tests::harness::load::{assert_kept, longest_gap, under_load};
 use baton_tests::harness::{
@@ -11,6 +11,8 @@ use baton_tests::harness::{
 use raft::eraftpb::Entry;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::assert_matches;
+use std::fs::File;
+use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
@@ -383,6 +385,33 @@ fn slices_beside_a_range_that_cannot_be_read_are_served_after_a_restart() {
             assert!(store.get(id(number), 0, 1 << 20).unwrap() == data(number));
         }
     }
+}
+
+/// Gives a file an end that ext4 refuses to read.
+fn spoil(disk: &ThinDisk, name: &str) {
+    let mut file = File::options().append(true).open(disk.path().join(name)).unwrap();
+    disk.while_full(|| file.write_all(&random(1, 1 << 20)).and_then(|()| file.sync_all()).unwrap_err());
+}
+
+/// A node sets damaged files aside and fetches everything. After any other error it would never start again.
+#[test]
+fn a_state_that_cannot_be_read_counts_as_damaged() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let open = || State::open(&disk.path().join("state"), 1 << 20);
+    drop(open().unwrap());
+    spoil(&disk, "state");
+    assert_matches!(open().err(), Some(StorageError::Damaged { why, .. }) if why.contains("cannot read"));
+}
+
+#[test]
+fn an_old_file_of_the_log_that_cannot_be_read_counts_as_damaged() {
+    let Some(disk) = ThinDisk::new() else { return };
+    let (log, _) = RaftLog::open(disk.path()).unwrap();
+    (1..=34).try_for_each(|index| log.append(&write_of(index, 1 << 20), true)).unwrap();
+    drop(log);
+    spoil(&disk, sh(disk.path(), "ls *.raftlog | head -n 1").trim());
+    let failure = RaftLog::open(disk.path()).err();
+    assert_matches!(failure, Some(StorageError::Damaged { why, .. }) if why.contains("cannot read"));
 }
 
 #[test]
