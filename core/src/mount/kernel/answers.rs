@@ -202,8 +202,10 @@ impl Kernel {
         let held = mount.copies.cache.get_mut(&Object::Whole(attr.ino)).filter(|_| !self.pages.is_mapped(attr.ino));
         match held.map(|held| std::mem::replace(&mut held.fresh, true)) {
             None => Pages::No,
-            Some(false) => Pages::Fresh,
-            Some(true) => Pages::Known,
+            // A writer may have changed mapped pages. The kernel writes these when it drops them, and `cp` needs that: it
+            // skips a range that is still a hole at the nodes.
+            Some(true) if !mount.programs.handles.write(attr.ino) => Pages::Known,
+            Some(_) => Pages::Fresh,
         }
     }
 

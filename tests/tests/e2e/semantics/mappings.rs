@@ -120,3 +120,19 @@ assert content(f"{sys.argv[1]}/mixed")[1:1000] == b"w" * 999
         run(durable, script);
     }
 }
+
+/// `cp` skips holes, and the nodes know nothing of the stores yet.
+#[test]
+fn a_copy_has_the_stores_into_a_hole_beside_an_earlier_reader() {
+    let script = r#"
+file = os.open("sparse", os.O_RDWR | os.O_CREAT)
+os.ftruncate(file, 1 << 20)
+reader, mapped = os.open("sparse", os.O_RDONLY), mmap.mmap(file, 0)
+mapped[8192:8195] = b"new"
+assert os.lseek(os.open("sparse", os.O_RDONLY), 0, os.SEEK_DATA) == 8192
+assert os.system("cp sparse copy") == 0 and content("copy") == mapped[:]
+"#;
+    for durable in ["fsync", "op"] {
+        run(durable, script);
+    }
+}
