@@ -510,9 +510,13 @@ impl Caller for Calls {
         self.0.forget_at_once(ino);
     }
 
+    fn keeps_pages(&self, ino: Ino) -> bool {
+        self.0.lock().keeps_pages(ino)
+    }
+
     fn write_back(&self, ino: Ino, part: Part) {
         if let Some(kernel) = self.0.kernel.get() {
-            kernel.write_back(ino, part);
+            kernel.write_back_unless_finished(ino, part);
         }
     }
 

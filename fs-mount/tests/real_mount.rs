@@ -8,7 +8,8 @@ mod sizes;
 mod support;
 
 use baton_core::limits::WAITING_WRITES_BYTES_MAX;
-use baton_core::mount::Call;
+use baton_core::mount::{Call, Part};
+use baton_core::types::Ino;
 use baton_fs_mount::fuse::{Caller, Kept, MountError, MountOptions, OnDone, Who, mount};
 use rustix::fs::{FallocateFlags, RenameFlags, SeekFrom, XattrFlags};
 use rustix::mount::UnmountFlags;
@@ -184,6 +185,17 @@ fn a_range_is_copied() {
 }
 
 #[test]
+fn one_call_copies_a_long_file_of_many_pieces() {
+    const LEN: usize = 40 << 20;
+    let fs = Fs::new();
+    let (from, to) = (File::create_new(fs.path("from")).unwrap(), File::create(fs.path("to")).unwrap());
+    (0..2_000).for_each(|piece| from.write_all_at(&[piece as u8; 10], piece * 100).unwrap());
+    from.write_all_at(b"end", LEN as u64 - 3).unwrap();
+    assert_eq!(rustix::fs::copy_file_range(&from, None, &to, None, 2 * LEN), Ok(LEN));
+    assert!(fs::read(fs.path("to")).unwrap() == fs::read(fs.path("from")).unwrap());
+}
+
+#[test]
 fn large_writes_come_back_and_appends_go_to_the_end() {
     let fs = Fs::new();
     let bytes: Vec<u8> = (0..5_000_001u32).map(|i| (i / 3) as u8).collect();
@@ -338,6 +350,37 @@ fn writes_wait_in_bounded_memory_until_a_node_is_there() {
     mount.nodes_come();
     programs.into_iter().for_each(|program| program.join().unwrap().unwrap());
     (0..100).for_each(|i| assert!(fs::read(fs.path(&format!("f{i}"))).unwrap() == vec![i as u8; 1 << 20], "file {i}"));
+}
+
+/// A file system whose notices about pages end only when all writes of a [`flood`] have come.
+struct LateNotices(InMemory, Mutex<usize>);
+
+impl Caller for LateNotices {
+    fn call(&self, who: Who, call: Call, done: OnDone) {
+        if let Call::Write { data, .. } = &call {
+            *self.1.lock().unwrap() += data.len();
+        }
+        self.0.call(who, call, done);
+    }
+
+    fn keeps_pages(&self, _ino: Ino) -> bool {
+        true
+    }
+
+    fn write_back(&self, _ino: Ino, _part: Part) {
+        let began = Instant::now();
+        while *self.1.lock().unwrap() < 99 << 20 {
+            assert!(began.elapsed() < Duration::from_secs(60), "the other writes do not come");
+            sleep(Duration::from_millis(10));
+        }
+    }
+}
+
+/// A real notice waits for the request that writes a changed page.
+#[test]
+fn requests_are_read_while_many_writes_wait_for_their_notices() {
+    let fs = Fs::of(Arc::new(LateNotices(InMemory::new(), Mutex::default())));
+    flood(&fs).into_iter().for_each(|program| program.join().unwrap().unwrap());
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! # The allocated ranges of a delegated file
 //!
 //! A write makes a file's allocated size grow by the holes that it fills, so a holder has to know these. The inode shows
-//! whether a file has none. From there, the holder follows the holes that its own writes, truncations and calls of `fallocate` leave.
-//! Assemblers and linkers write every file in this way, and RocksDB reserves room beyond the end of its log.
+//! whether a file has none. From there, the holder follows the holes that its own writes, truncations and calls of
+//! `fallocate` leave. Assemblers and linkers write every file in this way, and RocksDB reserves room beyond the end of its log.
 //!
 //! Operations see each range as one extent, whatever pieces the nodes have there.
 //!
@@ -81,10 +81,10 @@ impl Allocation {
             self.allocated -= end - start;
             (first, last) = (first.min(start), last.max(end));
         }
-        let left = if op.how == FallocateHow::PunchHole { &[first..from, to..last][..] } else { &[first..last] };
-        for range in left.iter().filter(|range| !range.is_empty()) {
-            self.starts.insert(range.end, range.start);
-            self.allocated += range.end - range.start;
+        let left = if op.how == FallocateHow::PunchHole { &[(first, from), (to, last)][..] } else { &[(first, last)] };
+        for &(start, end) in left.iter().filter(|(start, end)| start < end) {
+            self.starts.insert(end, start);
+            self.allocated += end - start;
         }
         self.content = self.content.next();
     }

@@ -248,6 +248,12 @@ impl MountMachine {
         self.handles.write(ino)
     }
 
+    /// Whether the kernel may have kept its pages of a file through a write, because a mapping may have changed them.
+    pub fn keeps_pages(&self, ino: Ino) -> bool {
+        let is_silent = self.hearing.is_silent(self.now);
+        self.kernel.keeps_pages(ino, Programs { calls: &self.calls, handles: &self.handles, is_silent })
+    }
+
     /// Whether an `fsync` of this file has to fail, because changes of it were lost.
     pub fn has_lost(&self, ino: Ino) -> bool {
         self.delegations.losses.has(ino, Report::Sync)

@@ -11,7 +11,6 @@ use super::convert::{
 use super::lock_kind::fcntl_kind;
 use super::sizes::{Use, Written};
 use super::{Adapter, Caller, Kept, OnDone, copy_ups, features, listing, origins};
-use baton_core::limits::COPY_MAX;
 use baton_core::meta::Answer;
 use baton_core::meta::locks::LockKind;
 use baton_core::meta::ops::*;
@@ -37,9 +36,10 @@ impl<C: Caller> Filesystem for Adapter<C> {
         Ok(())
     }
 
-    /// Ends a signalled program's wait for a lock. All other calls go on, as on a local disk. After EAGAIN, fuser calls
-    /// this again until the request has its reply.
+    /// Ends a signalled program's wait for a lock, or its copy. All other calls go on, as on a local disk. After EAGAIN,
+    /// fuser calls this again until the request has its reply.
     fn interrupt(&self, _request: &Request, interrupted: RequestId) -> Result<(), fuser::Errno> {
+        self.long_copies.interrupt(interrupted.0);
         if self.caller.interrupt(interrupted.0) { Err(fuser::Errno::EAGAIN) } else { Ok(()) }
     }
 
@@ -252,8 +252,11 @@ impl<C: Caller> Filesystem for Adapter<C> {
     ) {
         // Only a read that bypasses the page cache names a lock owner. All others fill the page cache, however the file
         // was opened.
-        let call = Call::Read { ino: self.root.ino(number), offset, len, pages: lock_owner.is_none() };
-        self.carry(request, Ok(call), reply, answer::data);
+        let (ino, pages) = (self.root.ino(number), lock_owner.is_none());
+        if pages {
+            self.mixed_writes.note_read(ino);
+        }
+        self.carry(request, Ok(Call::Read { ino, offset, len, pages }), reply, answer::data);
     }
 
     fn write(
@@ -269,13 +272,15 @@ impl<C: Caller> Filesystem for Adapter<C> {
         reply: ReplyWrite,
     ) {
         let bytes = if is_mapped(write_flags) { 0 } else { data.len() };
+        let Some(room) = self.room.take(bytes) else { return reply.refuse(Errno::EIO) };
         let ino = self.root.ino(number);
         let (who, sizes) = (who(request), self.sizes.clone());
         let at = (!is_mapped(write_flags)).then_some((ino, offset));
         let sync = is_synchronous(flags).then_some(Call::Sync { ino });
         let send = self.then(request, sync, |written: Written<_>, done| answer::written(written.reply, done));
         let finish = move |reply, done| sizes.wrote(who, at, reply, done, send);
-        self.carry_in_room(request, bytes, reply, finish, || Ok(write(who, ino, offset, data, flags, write_flags)));
+        let call = write(who, ino, offset, data, flags, write_flags);
+        self.carry_by(who, call, reply, finish, |call, done| self.mixed_writes.write(who, call, room, done));
     }
 
     /// Releases the process's `fcntl` locks on the file, as every close does, and reports lost writes.
@@ -365,10 +370,7 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _flush: bool,
         reply: ReplyEmpty,
     ) {
-        let ino = self.root.ino(number);
-        if self.sizes.released(ino) {
-            self.mixed_writes.closed(ino);
-        }
+        self.sizes.released(self.root.ino(number));
         self.carry(request, Ok(Call::Release(answer::handle(fh))), reply, answer::empty);
     }
 
@@ -489,13 +491,12 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _flags: CopyFileRangeFlags,
         reply: ReplyCopyFileRange,
     ) {
-        // A short copy is a valid answer: the program asks again for the rest.
-        let len = len.min(COPY_MAX);
         let (from, to) = (self.root.ino(from), self.root.ino(to));
         let (who, sizes) = (who(request), self.sizes.clone());
         let sync = answer::was_opened_synchronous(to_fh).then_some(Call::Sync { ino: to });
         let send = self.then(request, sync, |written: Written<_>, done| answer::copied(written.reply, done));
         let finish = move |reply, done| sizes.wrote(who, Some((to, to_offset)), reply, done, send);
-        self.carry(request, Ok(change(CopyRange { from, from_offset, to, to_offset, len })), reply, finish);
+        let copy = change(CopyRange { from, from_offset, to, to_offset, len });
+        self.carry_by(who, copy, reply, finish, |copy, done| self.long_copies.copy(who, copy, done));
     }
 }

@@ -7,6 +7,7 @@ use super::databases::Databases;
 use super::group_commit::GroupCommit;
 use super::inode::Inodes;
 use super::listing::Capacity;
+use super::long_copies::LongCopies;
 use super::mixed_writes::MixedWrites;
 use super::moves::Moves;
 use super::polling::Polling;
@@ -34,7 +35,9 @@ pub struct Adapter<C: Caller> {
     pub(super) sizes: Arc<Sizes>,
     refresher: Arc<Refresher>,
     pub(super) moves: Arc<Moves>,
+    databases: Arc<Databases>,
     pub(super) mixed_writes: Arc<MixedWrites>,
+    pub(super) long_copies: Arc<LongCopies>,
     pub(super) copy_ups: Arc<CopyUps>,
     pub(super) room: Arc<Room>,
     pub(super) polling: Arc<Polling>,
@@ -51,7 +54,8 @@ impl<C: Caller> Adapter<C> {
         let sizes = Arc::new(Sizes::new(refresher.clone(), inodes.clone()));
         let moves = Arc::new(Moves::new(caller.clone(), refresher.clone(), inodes.clone()));
         let databases = Arc::new(Databases::new(moves.clone(), refresher.clone(), read_only));
-        let mixed_writes = Arc::new(MixedWrites::new(caller.clone(), databases));
+        let mixed_writes = Arc::new(MixedWrites::new(caller.clone(), refresher.clone()));
+        let long_copies = Arc::new(LongCopies::new(refresher.clone()));
         Adapter {
             caller,
             root,
@@ -63,7 +67,9 @@ impl<C: Caller> Adapter<C> {
             sizes,
             refresher,
             moves,
+            databases,
             mixed_writes,
+            long_copies,
             copy_ups,
             room,
             polling,
@@ -85,8 +91,12 @@ impl<C: Caller> Adapter<C> {
         self.begin(who, call, done);
     }
 
-    /// Passes a call on. If it ends at once, the program's next request is near.
     fn begin(&self, who: Who, call: Call, done: OnDone) {
+        self.begin_by(who, call, done, |call, done| self.databases.call(who, call, done));
+    }
+
+    /// Has `pass_on` begin a call. If it ends at once, the program's next request is near.
+    fn begin_by(&self, who: Who, call: Call, done: OnDone, pass_on: impl FnOnce(Call, OnDone)) {
         let done = match &self.group_commit {
             Some(group) => group.watch(who, &call, done),
             None => done,
@@ -97,7 +107,7 @@ impl<C: Caller> Adapter<C> {
             done(result, kept);
             drop(under_way);
         };
-        self.mixed_writes.call(who, call, Box::new(done));
+        pass_on(call, Box::new(done));
         if watched.strong_count() == 0 {
             self.polling.await_request();
         }
@@ -115,6 +125,22 @@ impl<C: Caller> Adapter<C> {
             Ok(done) => finish(reply, done),
             Err(errno) => reply.refuse(errno),
         });
+    }
+
+    /// Does the same for a write or a copy, which `pass_on` begins.
+    pub(super) fn carry_by<R: Refuse>(
+        &self,
+        who: Who,
+        call: Call,
+        reply: R,
+        finish: impl FnOnce(R, Done) + Send + 'static,
+        pass_on: impl FnOnce(Call, OnDone),
+    ) {
+        let done = move |result, _kept| match result {
+            Ok(done) => finish(reply, done),
+            Err(errno) => reply.refuse(errno),
+        };
+        self.begin_by(who, call, Box::new(done), pass_on);
     }
 
     /// Runs a call that may remove a directory.

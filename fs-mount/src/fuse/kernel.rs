@@ -85,7 +85,7 @@ pub struct Kernel {
     device: Arc<Device>,
     /// One thread each for attributes, pages and names; `None` when the mount is about to end.
     threads: Mutex<Option<[Thread; 3]>>,
-    /// Other threads hold this lock during their notices about pages.
+    /// Whether the mount is about to end. Other threads hold this lock during their notices.
     is_finished: RwLock<bool>,
 }
 
@@ -121,14 +121,18 @@ impl Kernel {
     /// Has the kernel write the pages that programs have changed through mappings, and forget all pages in this part of a
     /// file. Returns when the mount has answered these writes.
     pub fn write_back(&self, ino: Ino, part: Part) {
-        let is_finished = unpoisoned(self.is_finished.read());
-        if *is_finished {
-            return;
-        }
         if let Some(replies) = self.device.replies.upgrade() {
             replies.wait_for_pages(ino);
         }
         let _gone = self.device.tell(&pages_notice(self.device.root.number(ino), part));
+    }
+
+    /// Does the same on a thread that nobody joins. [`finish`](Self::finish) waits for it, and later calls do nothing.
+    pub fn write_back_unless_finished(&self, ino: Ino, part: Part) {
+        let is_finished = unpoisoned(self.is_finished.read());
+        if !*is_finished {
+            self.write_back(ino, part);
+        }
     }
 
     pub fn forget(&self, what: Forget) {
@@ -299,6 +303,20 @@ mod tests {
     fn only_a_file_with_a_writer_is_forgotten_page_by_page() {
         assert_eq!([false, true].map(|is_written| notices(1 << 20, is_written, usize::MAX).0), [1, 256]);
         assert_eq!(notices(1 << 20, true, 2), (2, vec![(8_192, 1 << 20)]));
+    }
+
+    /// A mount that ends learns of lost pages by its last notices.
+    #[test]
+    fn only_a_joined_thread_has_pages_written_back_after_the_end() {
+        let notices = tempfile::tempfile().unwrap();
+        let file = notices.try_clone().unwrap().into();
+        let device = Device { file, root: Root::default(), expires_names: true, replies: Weak::<Sizes>::new() };
+        let kernel = Kernel::start(device, Recorder { is_written: true, most: 0, steps: Mutex::default() }).unwrap();
+        kernel.finish();
+        kernel.write_back_unless_finished(Ino(2), (0, 1));
+        assert_eq!(notices.metadata().unwrap().len(), 0);
+        kernel.write_back(Ino(2), (0, 1));
+        assert_ne!(notices.metadata().unwrap().len(), 0);
     }
 
     #[test]

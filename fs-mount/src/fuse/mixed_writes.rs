@@ -9,67 +9,65 @@
 //!   mount:                                      x is written, notice ... the kernel writes the page: x goes into it
 //! ```
 //! So the mount puts the bytes of a write into the mapped pages that pass meanwhile, and has the kernel drop the pages once
-//! more before the reply. That notice is needless if the kernel has written no page of the open file, and has read none
-//! during the write: the machine then has the pages dropped before the write.
+//! more before the reply. Usually the [`Caller`] has the pages dropped before the write, and that is enough. The second
+//! notice is sent only if the caller keeps the file's pages, or if the kernel has read one during the write.
 //!
 //! Invariants:
 //! * a mapped page that the kernel has read before a write, and sends before its reply, takes effect first or has its bytes;
 //! * the kernel has no such page after the reply;
-//! * a mapped page waits for nothing here, because a write may wait for it.
+//! * a mapped page waits for nothing here, because a write may wait for it;
+//! * a write has no [room](super::room) during its notice, which may wait for further requests of the kernel.
 
-use super::databases::Databases;
 use super::hold::hold;
+use super::refresh::Refresher;
+use super::room::Permit;
 use super::{Caller, OnDone, Who};
 use crate::poison::unpoisoned;
 use baton_core::meta::ops::WriteAt;
 use baton_core::mount::{Call, Done, Part};
 use baton_core::types::Ino;
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 pub(super) struct MixedWrites {
     caller: Arc<dyn Caller>,
-    databases: Arc<Databases>,
+    refresher: Arc<Refresher>,
     writes: Mutex<Writes<(Key, Who, Call, OnDone)>>,
 }
 
 impl MixedWrites {
-    pub(super) fn new(caller: Arc<dyn Caller>, databases: Arc<Databases>) -> MixedWrites {
-        MixedWrites { caller, databases, writes: Mutex::new(Writes::new()) }
+    pub(super) fn new(caller: Arc<dyn Caller>, refresher: Arc<Refresher>) -> MixedWrites {
+        MixedWrites { caller, refresher, writes: Mutex::new(Writes::new()) }
     }
 
-    /// Passes a call on. Mapped pages get the bytes of the writes that are under way.
-    pub(super) fn call(self: &Arc<Self>, who: Who, mut call: Call, done: OnDone) {
-        match &mut call {
-            Call::Write { ino, at, data, mapped, .. } => {
-                let key = self.writes().begin(*ino, *at, data, *mapped);
-                return self.pass_on((key, who, call, self.clone().end_with(key, done)));
-            }
-            Call::Read { ino, pages: true, .. } => self.writes().note_read(*ino),
-            _ => {}
-        }
-        self.databases.call(who, call, done);
+    /// Passes a write on. Mapped pages get the bytes of the programs' writes that are under way.
+    pub(super) fn write(self: &Arc<Self>, who: Who, mut call: Call, room: Permit, done: OnDone) {
+        let Call::Write { ino, at, data, mapped, .. } = &mut call else { unreachable!("{} is no write", call.name()) };
+        let key = self.writes().begin(*ino, *at, data, *mapped);
+        self.pass_on((key, who, call, self.clone().end_with(key, room, done)));
     }
 
-    /// Notes that no program has a file open or mapped any more.
-    pub(super) fn closed(&self, ino: Ino) {
-        self.writes().mapped_files.remove(&ino);
+    /// Notes that the kernel reads pages of a file.
+    pub(super) fn note_read(&self, ino: Ino) {
+        self.writes().note_read(ino);
     }
 
     fn pass_on(&self, write: (Key, Who, Call, OnDone)) {
-        let free = self.writes().unless_behind_pages(write.0, write);
+        let free = self.writes().unless_after_pages(write.0, write);
         if let Some((_, who, call, done)) = free {
-            self.databases.call(who, call, done);
+            self.refresher.call(who, call, done);
         }
     }
 
     /// Returns the function for the end of a write, which calls `done` when the kernel has no older page.
-    fn end_with(self: Arc<Self>, key: Key, done: OnDone) -> OnDone {
+    fn end_with(self: Arc<Self>, key: Key, room: Permit, done: OnDone) -> OnDone {
         Box::new(move |outcome, kept| {
+            drop(room);
             let offset = if let Ok(Done::Written { offset, .. }) = &outcome { Some(*offset) } else { None };
-            let ended = self.writes().end(key, offset);
+            let keeps_pages = self.caller.keeps_pages(key.0);
+            let ended = self.writes().end(key, offset, keeps_pages);
             match ended {
                 Ended::Frees(waiting) => {
                     done(outcome, kept);
@@ -102,8 +100,6 @@ fn of_file(ino: Ino) -> RangeInclusive<Key> {
 struct Writes<W> {
     under_way: BTreeMap<Key, Write<W>>,
     arrived: u64,
-    /// The open files of which the kernel has written mapped pages.
-    mapped_files: BTreeSet<Ino>,
 }
 
 struct Write<W> {
@@ -137,14 +133,13 @@ impl<W> Write<W> {
 
 impl<W> Writes<W> {
     fn new() -> Writes<W> {
-        Writes { under_way: BTreeMap::new(), arrived: 0, mapped_files: BTreeSet::new() }
+        Writes { under_way: BTreeMap::new(), arrived: 0 }
     }
 
     /// Notes a write. The `data` of mapped pages get the bytes of the programs' writes.
     fn begin(&mut self, ino: Ino, at: WriteAt, data: &mut Bytes, is_mapped: bool) -> Key {
         let offset = if let WriteAt::Offset(offset) = at { Some(offset) } else { None };
         if let Some(offset) = offset.filter(|_| is_mapped) {
-            self.mapped_files.insert(ino);
             self.update(ino, offset, data);
         }
         self.arrived += 1;
@@ -169,7 +164,7 @@ impl<W> Writes<W> {
     }
 
     /// Returns a write, or keeps it if it could overtake earlier mapped pages with the same bytes.
-    fn unless_behind_pages(&mut self, key: Key, write: W) -> Option<W> {
+    fn unless_after_pages(&mut self, key: Key, write: W) -> Option<W> {
         let part = self.under_way.get(&key).filter(|write| !write.is_mapped).and_then(Write::part);
         let mut earlier = self.under_way.range_mut((key.0, 0)..key).map(|(_, earlier)| earlier);
         match part.and_then(|part| earlier.find(|earlier| earlier.is_mapped && earlier.overlap(part).is_some())) {
@@ -180,10 +175,10 @@ impl<W> Writes<W> {
     }
 
     /// Notes that a write has taken effect at this offset, or has failed.
-    fn end(&mut self, key: Key, offset: Option<u64>) -> Ended<W> {
+    fn end(&mut self, key: Key, offset: Option<u64>, keeps_pages: bool) -> Ended<W> {
         if let Some(write) = self.under_way.get_mut(&key)
             && !write.is_mapped
-            && (write.is_beside_read || self.mapped_files.contains(&key.0))
+            && (write.is_beside_read || keeps_pages)
         {
             write.offset = offset;
             if let Some(part) = write.part() {
@@ -225,7 +220,7 @@ mod tests {
         let writes = &mut Writes::new();
         let append = write(writes, WriteAt::End, "ab");
         assert_eq!(pages(writes, FILE, 0).1, "........");
-        assert_eq!(writes.end(append, Some(5)), Ended::Outdates((5, 7)));
+        assert_eq!(writes.end(append, Some(5), true), Ended::Outdates((5, 7)));
         assert_eq!(pages(writes, FILE, 0).1, ".....ab.");
     }
 
@@ -235,21 +230,21 @@ mod tests {
         let earlier = pages(writes, FILE, 0).0;
         let [inside, beside] = [7, 8].map(|offset| write(writes, WriteAt::Offset(offset), "a"));
         let later = pages(writes, FILE, 0).0;
-        assert_eq!([inside, beside, later].map(|key| writes.unless_behind_pages(key, 1)), [None, Some(1), Some(1)]);
-        assert_eq!(writes.end(earlier, Some(0)), Ended::Frees(vec![1]));
-        assert_eq!(writes.unless_behind_pages(inside, 1), Some(1));
+        assert_eq!([inside, beside, later].map(|key| writes.unless_after_pages(key, 1)), [None, Some(1), Some(1)]);
+        assert_eq!(writes.end(earlier, Some(0), true), Ended::Frees(vec![1]));
+        assert_eq!(writes.unless_after_pages(inside, 1), Some(1));
     }
 
     #[test]
-    fn a_write_needs_no_notice_without_mapped_pages_and_without_a_read_beside_it() {
+    fn a_write_needs_no_notice_without_kept_pages_and_without_a_read_beside_it() {
         let writes = &mut Writes::new();
         writes.note_read(FILE);
         let alone = write(writes, WriteAt::Offset(0), "a");
-        assert_eq!(writes.end(alone, Some(0)), Ended::Frees(vec![]));
+        assert_eq!(writes.end(alone, Some(0), false), Ended::Frees(vec![]));
         let [beside, failed] = [0, 1].map(|offset| write(writes, WriteAt::Offset(offset), "a"));
         writes.note_read(FILE);
-        assert_eq!(writes.end(failed, None), Ended::Frees(vec![]));
-        assert_eq!(writes.end(beside, Some(0)), Ended::Outdates((0, 1)));
+        assert_eq!(writes.end(failed, None, true), Ended::Frees(vec![]));
+        assert_eq!(writes.end(beside, Some(0), false), Ended::Outdates((0, 1)));
         assert_eq!(pages(writes, FILE, 0).1, "a.......");
     }
 }

@@ -1,7 +1,7 @@
 //! # The kernel's side of a mount
 //!
-//! Every request of the kernel becomes one [`Call`], and every [`Done`] becomes the reply to it. The [`Caller`] decides
-//! who carries out the calls, and where.
+//! Every request of the kernel becomes one [`Call`], except for [`long_copies`], and its [`Done`] becomes the reply.
+//! The [`Caller`] decides who carries out the calls, and where.
 //!
 //! ```text
 //!   program -> kernel -> fuser thread -> Adapter -> Caller
@@ -47,6 +47,7 @@ mod inode;
 mod kernel;
 mod listing;
 mod lock_kind;
+mod long_copies;
 mod mixed_writes;
 mod mounted;
 mod mountinfo;
@@ -112,6 +113,11 @@ pub trait Caller: Send + Sync + 'static {
 
     /// Makes the kernel forget an object's attributes, during a request of the kernel about that object.
     fn forget_at_once(&self, _ino: Ino) {}
+
+    /// Whether the kernel may keep its pages of a file through a write, because a mapping may have changed them.
+    fn keeps_pages(&self, _ino: Ino) -> bool {
+        false
+    }
 
     /// Has the kernel write the changed pages in a part of a file, and forget all pages there. Waits for these writes.
     fn write_back(&self, _ino: Ino, _part: Part) {}

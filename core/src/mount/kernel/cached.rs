@@ -11,6 +11,10 @@ impl Kernel {
         !self.pages.are_none()
     }
 
+    pub(crate) fn keeps_pages(&self, ino: Ino, programs: Programs<'_>) -> bool {
+        self.pages.is_mapped(ino) || !self.pages.may_forget(ino, programs)
+    }
+
     /// Whether another mount may have changed the bytes that a read for pages found, or may before the kernel could be
     /// told to forget them. In that case the bytes have to be read again.
     pub(crate) fn may_get_old_pages(&self, id: CallId, mount: &mut Context<'_>) -> bool {

@@ -149,14 +149,12 @@ impl Sizes {
         }
     }
 
-    /// Notes the end of a handle. Returns whether it was the file's last one.
-    pub(super) fn released(&self, ino: Ino) -> bool {
+    pub(super) fn released(&self, ino: Ino) {
         let mut files = self.files();
         match files.get_mut(&ino) {
             Some(file) if file.handles > 1 => file.handles -= 1,
             _ => drop(files.remove(&ino)),
         }
-        !files.contains_key(&ino)
     }
 
     /// Notes the sizes in a reply, or repeats an earlier one in it to end a [`jam`]. `extends` has the position to which
