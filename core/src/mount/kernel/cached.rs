@@ -11,8 +11,9 @@ impl Kernel {
         !self.pages.are_none()
     }
 
+    /// Whether the notice before a write may have been left out. After a silence of the cluster it comes late.
     pub(crate) fn keeps_pages(&self, ino: Ino, programs: Programs<'_>) -> bool {
-        self.pages.is_mapped(ino) || !self.pages.may_forget(ino, programs)
+        self.pages.is_mapped(ino) || !self.pages.may_forget(ino, programs) || self.pages.last_pending_of(ino).is_some()
     }
 
     /// Whether another mount may have changed the bytes that a read for pages found, or may before the kernel could be

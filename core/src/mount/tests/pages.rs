@@ -294,8 +294,11 @@ fn the_kernel_is_not_told_to_forget_pages_that_it_is_writing() {
     s.out.clear();
     s.wait(41_000_000);
     // A writer's pages also stay while the node is silent.
+    assert!(s.mount.keeps_pages(Ino(5)));
     s.says(ToMount::Lease { sent: s.now, lasts: 1_000_000, date: TODAY, delegates: false });
+    assert!(s.mount.keeps_pages(Ino(5)), "a write that ends now has had no notice yet");
     assert_eq!(s.forgets_pages(), [page(0)]);
+    assert!(!s.mount.keeps_pages(Ino(5)));
     s.reads(8192);
     assert_eq!(s.forgets_pages(), [page(8192)]);
 }
