@@ -20,6 +20,7 @@ use baton_core::mount::{Forget, Pages, Part};
 use baton_core::types::{Ino, Name};
 use fuser::INodeNo;
 use rustix::io::Errno;
+use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -87,6 +88,23 @@ pub struct Kernel {
     threads: Mutex<Option<[Thread; 3]>>,
     /// Whether the mount is about to end. Other threads hold this lock during their notices.
     is_finished: RwLock<bool>,
+    order: Mutex<Order>,
+}
+
+/// Puts the notices about pages into the order of their numbers. Several threads carry out the mount's steps, and the
+/// mount takes the end of one notice for the end of all earlier ones.
+#[derive(Default)]
+struct Order {
+    sent: u64,
+    early: BTreeMap<u64, Forget>,
+}
+
+impl Order {
+    /// Adds a notice. Returns those that are due.
+    fn add(&mut self, number: u64, notice: Forget) -> impl Iterator<Item = Forget> {
+        self.early.insert(number, notice);
+        std::iter::from_fn(|| self.early.remove(&(self.sent + 1)).inspect(|_| self.sent += 1))
+    }
 }
 
 struct Thread {
@@ -107,7 +125,12 @@ impl Kernel {
         };
         let names = start("baton-forget-n", None)?;
         let threads = [start("baton-forget", Some(names.tell.clone()))?, start("baton-forget-p", None)?, names];
-        Ok(Kernel { device, threads: Mutex::new(Some(threads)), is_finished: RwLock::default() })
+        Ok(Kernel {
+            device,
+            threads: Mutex::new(Some(threads)),
+            is_finished: RwLock::default(),
+            order: Mutex::default(),
+        })
     }
 
     /// Makes the kernel forget an object's attributes, during a request of the kernel about that object. This never
@@ -141,7 +164,10 @@ impl Kernel {
         let to = match what {
             Forget::UsedName(..) if !self.device.expires_names => return,
             Forget::Attr(_) | Forget::Name(..) | Forget::UsedName(..) | Forget::Location(..) => attrs,
-            Forget::Pages { .. } => pages,
+            Forget::Pages { notice, .. } => {
+                let mut order = unpoisoned(self.order.lock());
+                return order.add(notice, what).for_each(|due| drop(pages.tell.send(due)));
+            }
         };
         // The threads end with the mount, and then there is nothing to forget.
         let _gone = to.tell.send(what);
@@ -289,8 +315,7 @@ mod tests {
 
     /// Returns the number of notices about the start of a file, and the parts that are left.
     fn notices(len: u64, is_written: bool, most: usize) -> (usize, Vec<Part>) {
-        let file = std::fs::File::create("/dev/null").unwrap().into();
-        let device = Device { file, root: Root::default(), expires_names: true, replies: Weak::<Sizes>::new() };
+        let device = device(std::fs::File::create("/dev/null").unwrap());
         let (mount, mut parts) = (Recorder { is_written, most, steps: Mutex::default() }, vec![(0, len)]);
         device.tell_pages(Ino(2), &mut parts, &mount).unwrap();
         let steps = unpoisoned(mount.steps.into_inner());
@@ -305,13 +330,41 @@ mod tests {
         assert_eq!(notices(1 << 20, true, 2), (2, vec![(8_192, 1 << 20)]));
     }
 
+    struct Reporter(Sender<Forget>);
+
+    impl Forgetting for Reporter {
+        fn begin_to_forget(&self, _: Ino, part: Part) -> Option<Vec<Part>> {
+            Some(vec![part])
+        }
+
+        fn is_written(&self, _: Ino) -> bool {
+            false
+        }
+
+        fn forgot(&self, what: Forget, _: bool) {
+            self.0.send(what).unwrap();
+        }
+    }
+
+    fn device(file: std::fs::File) -> Device {
+        Device { file: file.into(), root: Root::default(), expires_names: true, replies: Weak::<Sizes>::new() }
+    }
+
+    #[test]
+    fn notices_about_pages_are_carried_out_in_the_order_of_their_numbers() {
+        let (tell, told) = channel();
+        let kernel = Kernel::start(device(tempfile::tempfile().unwrap()), Reporter(tell)).unwrap();
+        let notice = |notice| Forget::Pages { ino: Ino(2), parts: Vec::new(), notice };
+        [2, 4, 1, 3].into_iter().for_each(|number| kernel.forget(notice(number)));
+        kernel.finish();
+        assert_eq!(Vec::from_iter(told.try_iter()), [1, 2, 3, 4].map(notice));
+    }
+
     /// A mount that ends learns of lost pages by its last notices.
     #[test]
     fn only_a_joined_thread_has_pages_written_back_after_the_end() {
         let notices = tempfile::tempfile().unwrap();
-        let file = notices.try_clone().unwrap().into();
-        let device = Device { file, root: Root::default(), expires_names: true, replies: Weak::<Sizes>::new() };
-        let kernel = Kernel::start(device, Recorder { is_written: true, most: 0, steps: Mutex::default() }).unwrap();
+        let kernel = Kernel::start(device(notices.try_clone().unwrap()), Reporter(channel().0)).unwrap();
         kernel.finish();
         kernel.write_back_unless_finished(Ino(2), (0, 1));
         assert_eq!(notices.metadata().unwrap().len(), 0);
