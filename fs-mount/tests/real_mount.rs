@@ -1,6 +1,7 @@
 //! Programs on a real mount, whose file system is in this process.
 
 mod group_commit;
+mod long_copies;
 mod mixed_writes;
 mod refresh;
 mod rights;
@@ -182,17 +183,6 @@ fn a_range_is_copied() {
     }
     let copied = fs::read(fs.path("to")).unwrap();
     assert!(copied[..5] == [0; 5] && copied[5..] == bytes[10..]);
-}
-
-#[test]
-fn one_call_copies_a_long_file_of_many_pieces() {
-    const LEN: usize = 40 << 20;
-    let fs = Fs::new();
-    let (from, to) = (File::create_new(fs.path("from")).unwrap(), File::create(fs.path("to")).unwrap());
-    (0..2_000).for_each(|piece| from.write_all_at(&[piece as u8; 10], piece * 100).unwrap());
-    from.write_all_at(b"end", LEN as u64 - 3).unwrap();
-    assert_eq!(rustix::fs::copy_file_range(&from, None, &to, None, 2 * LEN), Ok(LEN));
-    assert!(fs::read(fs.path("to")).unwrap() == fs::read(fs.path("from")).unwrap());
 }
 
 #[test]

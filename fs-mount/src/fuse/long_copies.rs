@@ -3,7 +3,10 @@
 //! One command copies a limited number of bytes and extents. A short count is a valid answer to `copy_file_range`, but a
 //! local disk gives none, and many Java programs call `transferTo` only once. So the mount goes on with the rest.
 //!
-//! Invariant: as on a local disk, a copy is short only at the source's end, after a signal or an error, or beyond 2 GiB.
+//! Invariants:
+//! * as on a local disk, a copy is short only at the source's end, after a signal, or beyond 2 GiB;
+//! * the error of any command is the copy's. A lost session is reported only once, and after EXDEV the kernel copies
+//!   the bytes by itself.
 
 use super::calls::change;
 use super::refresh::Refresher;
@@ -13,6 +16,7 @@ use baton_core::limits::COPY_MAX;
 use baton_core::meta::ops::CopyRange;
 use baton_core::meta::{Answer, Op};
 use baton_core::mount::{Call, Done};
+use baton_core::types::Errno;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
@@ -45,16 +49,19 @@ impl LongCopies {
         let (from_offset, to_offset) = (whole.from_offset + before, whole.to_offset + before);
         let next = CopyRange { from_offset, to_offset, len: COPY_MAX.min(whole.len - before), ..whole };
         let refresher = self.refresher.clone();
-        let ended = move |outcome, kept: Kept| {
-            let more = if let Ok(Done::Answer(Answer::Copied(more))) = outcome { more } else { 0 };
+        let ended = move |outcome, _kept| {
+            let Ok(Done::Answer(Answer::Copied(more))) = outcome else { return self.end(who, done, outcome) };
             let copied = before + more;
             if more > 0 && copied < whole.len && unpoisoned(self.going_on.lock()).contains(&who.request) {
                 return self.go_on(who, whole, copied, done);
             }
-            self.interrupt(who.request);
-            // The program meets an error again when it asks for the rest.
-            done(if copied > 0 { Ok(Done::Answer(Answer::Copied(copied))) } else { outcome }, kept);
+            self.end(who, done, Ok(Done::Answer(Answer::Copied(copied))));
         };
         refresher.call(who, change(next), Box::new(ended));
+    }
+
+    fn end(&self, who: Who, done: OnDone, outcome: Result<Done, Errno>) {
+        unpoisoned(self.going_on.lock()).remove(&who.request);
+        done(outcome, Kept::default());
     }
 }
