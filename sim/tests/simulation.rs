@@ -108,7 +108,9 @@ fn a_copy_has_the_bytes_that_its_source_had_during_the_call() {
 fn calls_that_time_out_leave_no_old_copies_and_no_locks() {
     let plans = (1..=12).map(|seed| Plan { soft: true, ..Plan::new(seed, Size::Small) });
     let plans = plans.map(|plan| if plan.seed % 2 == 0 { plan.working_ahead() } else { plan });
-    assert_has(&passes(plans), &["call timed out"]);
+    // In seed 7,095, a holder writes to a page that its kernel is reading without a copy.
+    let found = Plan { soft: true, guests: true, ..Plan::new(7_095, Size::Small) }.working_ahead();
+    assert_has(&passes(plans.chain([found])), &["call timed out"]);
 }
 
 #[test]

@@ -168,6 +168,28 @@ fn a_read_ends_where_another_mount_has_cut_the_file() {
     assert_eq!(scene.overtaken_read(|| ()), "old");
 }
 
+/// The simulator's kernel relies on this.
+#[test]
+fn a_write_waits_for_the_read_of_its_page() {
+    let scene = Scene::new();
+    scene.caller.holds_writes.store(true, Ordering::SeqCst);
+    let read = scene.begin_read(0);
+    scene.answer(scene.next());
+    let (page, here, (tell, told)) = (scene.next(), scene.here.try_clone().unwrap(), channel());
+    assert!(matches!(page.1, Call::Read { .. }));
+    let writer = spawn(move || tell.send(rustix::thread::gettid()).map(|()| append(&here, "!")).unwrap());
+    let thread = told.recv().unwrap().as_raw_pid() as u32;
+    wait_until(|| {
+        let early = scene.requests.try_recv().ok();
+        assert!(!matches!(early, Some((_, Call::Write { .. }, _))), "the write has passed the read");
+        early.into_iter().for_each(|request| _ = scene.answer(request));
+        has_state(thread, 'D')
+    });
+    scene.answer(page);
+    scene.finish(read, drop);
+    scene.finish(writer, drop);
+}
+
 /// A seek that waited for one certain size would make the file grow beyond its old one.
 #[test]
 fn a_seek_finds_the_end_of_a_file_that_another_mount_has_cut_and_goes_on_writing() {

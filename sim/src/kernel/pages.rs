@@ -19,7 +19,7 @@ pub(crate) const PAGE: u64 = 4096;
 pub(crate) struct Pages {
     /// The pages by inode and number; `None` while a page is locked.
     pages: BTreeMap<(Ino, u64), Option<Bytes>>,
-    /// The pages that were being read during a truncation, which drops them as soon as they are there.
+    /// The pages that were being read during a truncation or a write, which drops them as soon as they are there.
     cut: BTreeSet<(Ino, u64)>,
     /// The new bytes of the pages that are locked because programs have changed them.
     changed: BTreeMap<(Ino, u64), Bytes>,
@@ -60,6 +60,13 @@ impl Pages {
             self.drop_all(attr.ino);
             self.cut.extend(self.pages.keys().filter(|(ino, _)| *ino == attr.ino));
         }
+    }
+
+    /// Takes the reply to a write. Linux waits for the reads of the pages in its part, and drops these pages first.
+    pub(super) fn wrote(&mut self, ino: Ino, part: Part) {
+        let locked = self.pages.range((ino, 0)..=(ino, u64::MAX)).filter(|(_, page)| page.is_none());
+        let being_read = locked.map(|(key, _)| *key).filter(|key| !self.changed.contains_key(key));
+        self.cut.extend(being_read.filter(|(_, number)| is_in(*number, &[part])));
     }
 
     /// Notes that a file was opened; its pages stay only if the mount said so.
