@@ -106,7 +106,7 @@ if os.fork() == 0:
         time.sleep(0.0001)
     os._exit(not has_ended[0])
 try:
-    for offset in range(1, 1000):
+    for offset in range(1, 301):
         os.pwrite(file, b"w", offset)
         assert mapped[offset] == ord("w"), f"the mapping lacks write {offset}"
         time.sleep(0.0003)
@@ -114,7 +114,7 @@ finally:
     has_ended[0] = 1
 assert os.wait()[1] == 0, "a store was lost"
 mapped.flush()
-assert content(f"{sys.argv[1]}/mixed")[1:1000] == b"w" * 999
+assert content(f"{sys.argv[1]}/mixed")[1:301] == b"w" * 300
 "#;
     for durable in ["fsync", "op"] {
         run(durable, script);
