@@ -85,10 +85,9 @@ enum Did {
 pub struct Kernel {
     device: Arc<Device>,
     /// One thread each for attributes, pages and names; `None` when the mount is about to end.
-    threads: Mutex<Option<[Thread; 3]>>,
+    threads: Mutex<Option<([Thread; 3], Order)>>,
     /// Whether the mount is about to end. Other threads hold this lock during their notices.
     is_finished: RwLock<bool>,
-    order: Mutex<Order>,
 }
 
 /// Puts the notices about pages into the order of their numbers. Several threads carry out the mount's steps, and the
@@ -125,12 +124,7 @@ impl Kernel {
         };
         let names = start("baton-forget-n", None)?;
         let threads = [start("baton-forget", Some(names.tell.clone()))?, start("baton-forget-p", None)?, names];
-        Ok(Kernel {
-            device,
-            threads: Mutex::new(Some(threads)),
-            is_finished: RwLock::default(),
-            order: Mutex::default(),
-        })
+        Ok(Kernel { device, threads: Mutex::new(Some((threads, Order::default()))), is_finished: RwLock::default() })
     }
 
     /// Makes the kernel forget an object's attributes, during a request of the kernel about that object. This never
@@ -159,15 +153,12 @@ impl Kernel {
     }
 
     pub fn forget(&self, what: Forget) {
-        let threads = unpoisoned(self.threads.lock());
-        let Some([attrs, pages, _names]) = &*threads else { return };
+        let mut threads = unpoisoned(self.threads.lock());
+        let Some(([attrs, pages, _names], order)) = &mut *threads else { return };
         let to = match what {
             Forget::UsedName(..) if !self.device.expires_names => return,
             Forget::Attr(_) | Forget::Name(..) | Forget::UsedName(..) | Forget::Location(..) => attrs,
-            Forget::Pages { notice, .. } => {
-                let mut order = unpoisoned(self.order.lock());
-                return order.add(notice, what).for_each(|due| drop(pages.tell.send(due)));
-            }
+            Forget::Pages { notice, .. } => return order.add(notice, what).for_each(|due| drop(pages.tell.send(due))),
         };
         // The threads end with the mount, and then there is nothing to forget.
         let _gone = to.tell.send(what);
@@ -178,7 +169,7 @@ impl Kernel {
     pub fn finish(&self) {
         *unpoisoned(self.is_finished.write()) = true;
         let threads = unpoisoned(self.threads.lock()).take();
-        for Thread { tell, runs } in threads.into_iter().flatten() {
+        for Thread { tell, runs } in threads.into_iter().flat_map(|(threads, _)| threads) {
             drop(tell);
             let _panicked = runs.join();
         }
