@@ -253,9 +253,6 @@ impl<C: Caller> Filesystem for Adapter<C> {
         // Only a read that bypasses the page cache names a lock owner. All others fill the page cache, however the file
         // was opened.
         let (ino, pages) = (self.root.ino(number), lock_owner.is_none());
-        if pages {
-            self.mixed_writes.note_read(ino);
-        }
         self.carry(request, Ok(Call::Read { ino, offset, len, pages }), reply, answer::data);
     }
 
@@ -271,16 +268,13 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _lock_owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let bytes = if is_mapped(write_flags) { 0 } else { data.len() };
-        let Some(room) = self.room.take(bytes) else { return reply.refuse(Errno::EIO) };
         let ino = self.root.ino(number);
         let (who, sizes) = (who(request), self.sizes.clone());
         let at = (!is_mapped(write_flags)).then_some((ino, offset));
         let sync = is_synchronous(flags).then_some(Call::Sync { ino });
         let send = self.then(request, sync, |written: Written<_>, done| answer::written(written.reply, done));
         let finish = move |reply, done| sizes.wrote(who, at, reply, done, send);
-        let call = write(who, ino, offset, data, flags, write_flags);
-        self.carry_by(who, call, reply, finish, |call, done| self.mixed_writes.write(who, call, room, done));
+        self.carry(request, Ok(write(who, ino, offset, data, flags, write_flags)), reply, finish);
     }
 
     /// Releases the process's `fcntl` locks on the file, as every close does, and reports lost writes.
@@ -412,11 +406,16 @@ impl<C: Caller> Filesystem for Adapter<C> {
         _kill_sgid: bool,
         reply: ReplyEmpty,
     ) {
-        self.carry_in_room(request, value.len(), reply, answer::empty, || {
-            let (name, how) = (xattr_name(name)?, xattr_how(flags)?);
-            let op = SetXattr { ino: self.root.ino(number), name, value: Bytes::copy_from_slice(value), how };
+        let Some(room) = self.room.take(value.len()) else { return reply.refuse(Errno::EIO) };
+        let call = xattr_name(name).and_then(|name| {
+            let (value, how) = (Bytes::copy_from_slice(value), xattr_how(flags)?);
+            let op = SetXattr { ino: self.root.ino(number), name, value, how };
             self.copy_ups.note_xattr(who(request), &op);
             Ok(change(op))
+        });
+        self.carry(request, call, reply, move |reply, done| {
+            drop(room);
+            answer::empty(reply, done);
         });
     }
 
@@ -496,7 +495,6 @@ impl<C: Caller> Filesystem for Adapter<C> {
         let sync = answer::was_opened_synchronous(to_fh).then_some(Call::Sync { ino: to });
         let send = self.then(request, sync, |written: Written<_>, done| answer::copied(written.reply, done));
         let finish = move |reply, done| sizes.wrote(who, Some((to, to_offset)), reply, done, send);
-        let copy = change(CopyRange { from, from_offset, to, to_offset, len });
-        self.carry_by(who, copy, reply, finish, |copy, done| self.long_copies.copy(who, copy, done));
+        self.carry(request, Ok(change(CopyRange { from, from_offset, to, to_offset, len })), reply, finish);
     }
 }

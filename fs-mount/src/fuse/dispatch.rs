@@ -15,7 +15,7 @@ use super::refresh::Refresher;
 use super::room::Room;
 use super::sizes::{Sizes, Use};
 use super::{Caller, Kept, MountOptions, OnDone, Root, Who};
-use baton_core::meta::Answer;
+use baton_core::meta::{Answer, Op};
 use baton_core::mount::{Call, Done};
 use baton_core::types::Errno;
 use fuser::{ReplyEmpty, Request};
@@ -36,7 +36,7 @@ pub struct Adapter<C: Caller> {
     refresher: Arc<Refresher>,
     pub(super) moves: Arc<Moves>,
     databases: Arc<Databases>,
-    pub(super) mixed_writes: Arc<MixedWrites>,
+    mixed_writes: Arc<MixedWrites>,
     pub(super) long_copies: Arc<LongCopies>,
     pub(super) copy_ups: Arc<CopyUps>,
     pub(super) room: Arc<Room>,
@@ -46,7 +46,8 @@ pub struct Adapter<C: Caller> {
 
 impl<C: Caller> Adapter<C> {
     pub fn new(caller: Arc<C>, &MountOptions { root, parallel_writes, read_only, .. }: &MountOptions) -> Self {
-        let (expires_names, copy_ups, room, polling, capacity) = Default::default();
+        let (expires_names, copy_ups, polling, capacity) = Default::default();
+        let room = Arc::new(Room::default());
         let writes_through = caller.writes_through();
         let group_commit = (parallel_writes && !writes_through).then(Arc::default);
         let inodes = Arc::new(Inodes::new(root));
@@ -54,7 +55,7 @@ impl<C: Caller> Adapter<C> {
         let sizes = Arc::new(Sizes::new(refresher.clone(), inodes.clone()));
         let moves = Arc::new(Moves::new(caller.clone(), refresher.clone(), inodes.clone()));
         let databases = Arc::new(Databases::new(moves.clone(), refresher.clone(), read_only));
-        let mixed_writes = Arc::new(MixedWrites::new(caller.clone(), refresher.clone()));
+        let mixed_writes = Arc::new(MixedWrites::new(caller.clone(), refresher.clone(), room.clone()));
         let long_copies = Arc::new(LongCopies::new(refresher.clone()));
         Adapter {
             caller,
@@ -91,23 +92,23 @@ impl<C: Caller> Adapter<C> {
         self.begin(who, call, done);
     }
 
+    /// Passes a call on. If it ends at once, the program's next request is near.
     fn begin(&self, who: Who, call: Call, done: OnDone) {
-        self.begin_by(who, call, done, |call, done| self.databases.call(who, call, done));
-    }
-
-    /// Has `pass_on` begin a call. If it ends at once, the program's next request is near.
-    fn begin_by(&self, who: Who, call: Call, done: OnDone, pass_on: impl FnOnce(Call, OnDone)) {
         let done = match &self.group_commit {
             Some(group) => group.watch(who, &call, done),
             None => done,
         };
         let under_way = Arc::new(());
         let watched = Arc::downgrade(&under_way);
-        let done = move |result, kept| {
+        let done = Box::new(move |result, kept| {
             done(result, kept);
             drop(under_way);
-        };
-        pass_on(call, Box::new(done));
+        });
+        match call {
+            Call::Do(Op::CopyRange(copy)) => self.long_copies.copy(who, copy, done),
+            Call::Write { .. } | Call::Read { .. } => self.mixed_writes.call(who, call, done),
+            call => self.databases.call(who, call, done),
+        }
         if watched.strong_count() == 0 {
             self.polling.await_request();
         }
@@ -127,44 +128,11 @@ impl<C: Caller> Adapter<C> {
         });
     }
 
-    /// Does the same for a write or a copy, which `pass_on` begins.
-    pub(super) fn carry_by<R: Refuse>(
-        &self,
-        who: Who,
-        call: Call,
-        reply: R,
-        finish: impl FnOnce(R, Done) + Send + 'static,
-        pass_on: impl FnOnce(Call, OnDone),
-    ) {
-        let done = move |result, _kept| match result {
-            Ok(done) => finish(reply, done),
-            Err(errno) => reply.refuse(errno),
-        };
-        self.begin_by(who, call, Box::new(done), pass_on);
-    }
-
     /// Runs a call that may remove a directory.
     pub(super) fn carry_removal(&self, request: &Request, call: Result<Call, Errno>, reply: ReplyEmpty) {
         let inodes = self.inodes.clone();
         let finish = move |reply, result, kept| answer::removed(reply, result, kept, &inodes.generations);
         self.carry_kept(request, call, reply, finish);
-    }
-
-    /// Waits until there is room for `bytes`, and only then builds the call and runs it. The room stays taken until the
-    /// call has ended.
-    pub(super) fn carry_in_room<R: Refuse>(
-        &self,
-        request: &Request,
-        bytes: usize,
-        reply: R,
-        finish: impl FnOnce(R, Done) + Send + 'static,
-        call: impl FnOnce() -> Result<Call, Errno>,
-    ) {
-        let Some(place) = self.room.take(bytes) else { return reply.refuse(Errno::EIO) };
-        self.carry(request, call(), reply, move |reply, done| {
-            drop(place);
-            finish(reply, done);
-        });
     }
 
     /// Returns a `finish` that first runs more calls, one after the other, and replies with the error if one fails.

@@ -2,6 +2,7 @@
 //!
 //! One command copies a limited number of bytes and extents. A short count is a valid answer to `copy_file_range`, but a
 //! local disk gives none, and many Java programs call `transferTo` only once. So the mount goes on with the rest.
+//! Each command is a call of its own: the machine replays a call from its first step, and a copy may have thousands.
 //!
 //! Invariants:
 //! * as on a local disk, a copy is short only at the source's end, after a signal, or beyond 2 GiB;
@@ -13,9 +14,9 @@ use super::refresh::Refresher;
 use super::{Kept, OnDone, Who};
 use crate::poison::unpoisoned;
 use baton_core::limits::COPY_MAX;
+use baton_core::meta::Answer;
 use baton_core::meta::ops::CopyRange;
-use baton_core::meta::{Answer, Op};
-use baton_core::mount::{Call, Done};
+use baton_core::mount::Done;
 use baton_core::types::Errno;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -34,8 +35,7 @@ impl LongCopies {
         LongCopies { refresher, going_on: Mutex::default() }
     }
 
-    pub(super) fn copy(self: &Arc<Self>, who: Who, call: Call, done: OnDone) {
-        let Call::Do(Op::CopyRange(whole)) = call else { unreachable!("{} is no copy", call.name()) };
+    pub(super) fn copy(self: &Arc<Self>, who: Who, whole: CopyRange, done: OnDone) {
         unpoisoned(self.going_on.lock()).insert(who.request);
         self.clone().go_on(who, CopyRange { len: whole.len.min(REQUEST_MAX), ..whole }, 0, done);
     }

@@ -20,12 +20,12 @@
 
 use super::hold::hold;
 use super::refresh::Refresher;
-use super::room::Permit;
-use super::{Caller, OnDone, Who};
+use super::room::{Permit, Room};
+use super::{Caller, Kept, OnDone, Who};
 use crate::poison::unpoisoned;
 use baton_core::meta::ops::WriteAt;
 use baton_core::mount::{Call, Done, Part};
-use baton_core::types::Ino;
+use baton_core::types::{Errno, Ino};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -34,29 +34,37 @@ use std::sync::{Arc, Mutex, MutexGuard};
 pub(super) struct MixedWrites {
     caller: Arc<dyn Caller>,
     refresher: Arc<Refresher>,
-    writes: Mutex<Writes<(Key, Who, Call, OnDone)>>,
+    room: Arc<Room>,
+    writes: Mutex<Writes<Waiting>>,
 }
 
+type Waiting = (Key, Who, Call, OnDone);
+
 impl MixedWrites {
-    pub(super) fn new(caller: Arc<dyn Caller>, refresher: Arc<Refresher>) -> MixedWrites {
-        MixedWrites { caller, refresher, writes: Mutex::new(Writes::new()) }
+    pub(super) fn new(caller: Arc<dyn Caller>, refresher: Arc<Refresher>, room: Arc<Room>) -> MixedWrites {
+        MixedWrites { caller, refresher, room, writes: Mutex::new(Writes::new()) }
     }
 
-    /// Passes a write on. Mapped pages get the bytes of the programs' writes that are under way.
-    pub(super) fn write(self: &Arc<Self>, who: Who, mut call: Call, room: Permit, done: OnDone) {
-        let Call::Write { ino, at, data, mapped, .. } = &mut call else { unreachable!("{} is no write", call.name()) };
-        let key = self.writes().begin(*ino, *at, data, *mapped);
-        self.pass_on((key, who, call, self.clone().end_with(key, room, done)));
+    /// Passes a read or a write on. Mapped pages get the bytes of the programs' writes that are under way, and other
+    /// writes wait for room.
+    pub(super) fn call(self: &Arc<Self>, who: Who, mut call: Call, done: OnDone) {
+        let Call::Write { ino, at, data, mapped, .. } = &mut call else {
+            if let Call::Read { ino, pages: true, .. } = call {
+                self.writes().note_read(ino);
+            }
+            return self.refresher.call(who, call, done);
+        };
+        let Some(room) = self.room.take(if *mapped { 0 } else { data.len() }) else {
+            return done(Err(Errno::EIO), Kept::default());
+        };
+        let mut writes = self.writes();
+        let key = writes.begin(*ino, *at, data, *mapped);
+        self.pass_on(writes, (key, who, call, self.clone().end_with(key, room, done)));
     }
 
-    /// Notes that the kernel reads pages of a file.
-    pub(super) fn note_read(&self, ino: Ino) {
-        self.writes().note_read(ino);
-    }
-
-    fn pass_on(&self, write: (Key, Who, Call, OnDone)) {
-        let free = self.writes().unless_after_pages(write.0, write);
-        if let Some((_, who, call, done)) = free {
+    fn pass_on(&self, mut writes: MutexGuard<'_, Writes<Waiting>>, write: Waiting) {
+        if let Some((_, who, call, done)) = writes.unless_after_pages(write.0, write) {
+            drop(writes);
             self.refresher.call(who, call, done);
         }
     }
@@ -71,7 +79,7 @@ impl MixedWrites {
             match ended {
                 Ended::Frees(waiting) => {
                     done(outcome, kept);
-                    waiting.into_iter().for_each(|write| self.pass_on(write));
+                    waiting.into_iter().for_each(|write| self.pass_on(self.writes(), write));
                 }
                 Ended::Outdates(part) => hold(move |may_wait| {
                     if may_wait {
@@ -84,7 +92,7 @@ impl MixedWrites {
         })
     }
 
-    fn writes(&self) -> MutexGuard<'_, Writes<(Key, Who, Call, OnDone)>> {
+    fn writes(&self) -> MutexGuard<'_, Writes<Waiting>> {
         unpoisoned(self.writes.lock())
     }
 }

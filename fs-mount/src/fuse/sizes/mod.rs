@@ -101,7 +101,8 @@ impl Sizes {
         Sizes { refresher, inodes, files: Mutex::default(), unseen: Once::new() }
     }
 
-    /// Returns the function for the end of any call but a write or a copy, which notes the sizes in the reply.
+    /// Returns the function for the end of a call, which notes the sizes in the reply. [`Sizes::wrote`] notes those of
+    /// writes and copies.
     pub(super) fn watch(self: &Arc<Self>, who: Who, call: &Call, done: OnDone) -> OnDone {
         let extends = match call {
             Call::Read { pages: true, .. } => return self.guard(who, call, Use::Reads, done),
