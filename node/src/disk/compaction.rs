@@ -24,9 +24,8 @@ pub(super) enum Compaction {
 impl Compaction {
     /// Decides by the size of the file, the bytes of its keys and values, and the free room on its disk.
     pub(super) fn of(file: u64, used: u64, free: u64) -> Compaction {
-        // Short files take whole pages, which may be half empty.
-        let copy = 2 * used;
-        if file < 2 * size_of_copy(used) + WORTH_GETTING || free >= copy + ROOM_SHORT {
+        let copy = largest_size(used);
+        if file < 2 * usual_size(used) + WORTH_GETTING || free >= copy + ROOM_SHORT {
             Compaction::NotDue
         } else if free >= copy + 2 * ROOM_MIN {
             Compaction::ByCopy
@@ -40,15 +39,20 @@ impl Compaction {
 }
 
 /// Estimates the usual size of a new file for this many bytes of keys and values.
-fn size_of_copy(used: u64) -> u64 {
+fn usual_size(used: u64) -> u64 {
     used + used / 2
+}
+
+/// Estimates the room that such a file may need. Short files take whole pages, which may be half empty.
+fn largest_size(used: u64) -> u64 {
+    2 * used
 }
 
 /// Shrinks a state that was just opened, if its disk is short of room and may still be written to.
 pub(crate) fn shrink_if_short(state: State, room: &Room) -> Result<State, StorageError> {
     let (before, used) = state.size()?;
     let is_short = room.free().is_some_and(|free| (ROOM_MIN..ROOM_SHORT).contains(&free));
-    if !is_short || before < size_of_copy(used) + WORTH_GETTING {
+    if !is_short || before < usual_size(used) + WORTH_GETTING {
         return Ok(state);
     }
     let state = state.shrunk()?;

@@ -50,6 +50,8 @@ pub(super) struct StoreThread {
     since: Option<Instant>,
     /// The time at which this thread next checks whether the state's file could be smaller.
     looks_at: Instant,
+    /// The time at which the last copy of the state did not fit.
+    copy_failed: Option<Instant>,
     has_asked_for_restart: bool,
 }
 
@@ -71,6 +73,7 @@ impl StoreThread {
             soon: false,
             since: None,
             looks_at: Instant::now() + LOOK_FOR_ROOM,
+            copy_failed: None,
             has_asked_for_restart: false,
         }
     }
@@ -176,9 +179,10 @@ impl StoreThread {
         let (file, used) = state.size()?;
         let sizes = format!("{} MiB on the disk for {} MiB", file >> 20, used >> 20);
         match Compaction::of(file, used, free) {
+            Compaction::ByCopy if self.copy_failed.is_some_and(|at| at.elapsed() < COPY_AGAIN) => {}
             Compaction::ByCopy => match state.copied(|| self.room.is_there()) {
                 Err(error) if error.is_full() => {
-                    self.looks_at = Instant::now() + COPY_AGAIN;
+                    self.copy_failed = Some(Instant::now());
                     tracing::warn!("the state takes {sizes}, and the disk had no room for a smaller copy");
                 }
                 // Any later error stops the node, even a full disk: the copy may have replaced the old file already.
