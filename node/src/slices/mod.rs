@@ -16,6 +16,8 @@ mod put;
 mod repair;
 mod replicas;
 mod scrub;
+#[cfg(test)]
+mod testing;
 mod verify;
 
 use crate::disk::OwnSlices;
@@ -153,12 +155,6 @@ impl Slices {
             return Err(SliceFault::Missing);
         }
         self.replicas.get(part).await
-    }
-
-    /// Fetches a whole slice from other nodes, and stores it here, in the place of this node's old replica if there is
-    /// one.
-    pub(crate) async fn replicate_here(&self, id: SliceId, len: u32, nodes: &[NodeId]) -> Result<(), SliceFault> {
-        self.replicas.replicate_here(id, len, nodes).await
     }
 
     /// Returns the number of slices and bytes that are stored on this node.

@@ -1,7 +1,7 @@
 //! Brings this node's slices in line with the state, at a pace that leaves the disk to the programs. The core decides
 //! which replicas to make and which may go ([`baton_core::upkeep::Repair`]); this module fetches and deletes them.
 
-use super::Slices;
+use super::{Replicas, Slices};
 use crate::disk::OwnSlices;
 use crate::events::{Event, Events};
 use crate::storage::slices::ScrubPosition;
@@ -145,7 +145,7 @@ impl Repair {
                 made[at] = done;
             }
             let (slices, own, events) = (self.slices.clone(), self.own.clone(), self.events.clone());
-            fetching.spawn(async move { (at, fetch(slices, own, events, order).await) });
+            fetching.spawn(async move { (at, fetch(&slices.replicas, &own, &events, &order).await) });
         }
         while let Some(done) = fetching.join_next().await {
             if let Ok((at, done)) = done {
@@ -179,12 +179,12 @@ impl Repair {
 }
 
 /// Makes a replica here, and reports it if the cluster does not expect it.
-async fn fetch(slices: Arc<Slices>, own: Arc<OwnSlices>, events: Events, order: Replication) -> Made {
-    let Replication { id, len, nodes, .. } = &order;
+async fn fetch(replicas: &Replicas, own: &OwnSlices, events: &Events, order: &Replication) -> Made {
+    let Replication { id, len, nodes, .. } = order;
     // The cluster may drop another replica for this one, so this one is read back first.
     if own.is_good(*id) {
         if own.checksum(*id, *len).await.is_ok() {
-            tell(&events, &order);
+            tell(events, order);
             return Made::Known;
         }
         // A disk that does not answer may have a good replica, so it gets no new one to write.
@@ -193,12 +193,12 @@ async fn fetch(slices: Arc<Slices>, own: Arc<OwnSlices>, events: Events, order: 
         }
     }
     let was_damaged = own.contains(*id) && !own.is_good(*id);
-    match slices.replicate_here(*id, *len, nodes).await {
+    match replicas.replicate_here(*id, *len, nodes).await {
         Ok(()) => {
             if was_damaged {
                 tracing::warn!(slice = %id, "a damaged slice was replaced with the help of other nodes");
             }
-            tell(&events, &order);
+            tell(events, order);
             Made::Replica
         }
         // Either the slice was dropped meanwhile, or the next walk finds it.
@@ -213,5 +213,33 @@ async fn fetch(slices: Arc<Slices>, own: Arc<OwnSlices>, events: Events, order: 
 fn tell(events: &Events, order: &Replication) {
     if let Some(news) = Input::replicated(order) {
         let _stopped = events.send(Event::Input(news));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::slices::testing::{SLICE, replicas_with};
+    use baton_proto::Summed;
+    use std::sync::mpsc::channel;
+
+    #[test]
+    fn a_disk_that_does_not_answer_gets_no_new_replica() {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap();
+        let (tell, asked) = channel();
+        let (_dir, own, replicas) = replicas_with(runtime.handle().clone(), move |from, _| {
+            tell.send(from).unwrap();
+            Ok(Summed::new("x".into()))
+        });
+        let order = Replication { id: SLICE, len: 1, nodes: vec![NodeId(1)], listed: false, instead_of: None };
+        let (events, _taken) = tokio::sync::mpsc::unbounded_channel();
+        let make = || runtime.block_on(fetch(&replicas, &own, &events, &order));
+        assert_eq!([make(), make()], [Made::Replica, Made::Known]);
+
+        let (_disk_answers, hangs) = channel::<()>();
+        runtime.spawn_blocking(move || hangs.recv());
+        assert_eq!(make(), Made::Nothing);
+        assert_eq!(asked.try_iter().count(), 1, "only the first replica was fetched");
     }
 }

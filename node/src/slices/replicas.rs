@@ -263,45 +263,16 @@ impl Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::Room;
-    use crate::peers::Later;
-    use crate::storage::SliceStore;
-    use crate::storage::state::snapshot::Part;
-    use baton_core::protocol::ToPeer;
-    use baton_core::types::{Members, SessionId};
-    use std::sync::mpsc::{Receiver, channel};
-
-    /// Peers whose replicas are damaged. The second node gives this answer when it is asked for a single block.
-    struct Damaged(SliceFault);
-
-    impl Peers for Damaged {
-        fn members(&self, _: &Members) {}
-
-        fn send(&self, _: NodeId, _: ToPeer) {}
-
-        fn snapshot(&self, _: NodeId) -> Receiver<Result<Part, String>> {
-            channel().1
-        }
-
-        fn put_slice(&self, _: NodeId, _: SliceId, _: Summed) -> Later<Result<(), SliceFault>> {
-            Box::pin(std::future::pending())
-        }
-
-        fn get_slice(&self, from: NodeId, part: SlicePart) -> Later<Result<Summed, SliceFault>> {
-            let fault = if (from, part.len as usize) == (NodeId(2), BLOCK) { self.0 } else { SliceFault::Damaged };
-            Box::pin(std::future::ready(Err(fault)))
-        }
-    }
+    use crate::slices::testing::{SLICE, replicas_with};
 
     #[tokio::test]
     async fn a_node_that_goes_away_while_blocks_are_joined_is_no_proof_of_damage() {
-        let (dir, bulk) = (tempfile::tempdir().unwrap(), tokio::runtime::Handle::current());
-        let store = Arc::new(SliceStore::open(dir.path()).unwrap().0);
-        let own = Arc::new(OwnSlices::new(store, Room::new(dir.path().to_owned()), bulk.clone()));
         for fault in [SliceFault::Damaged, SliceFault::Unreachable] {
-            let replicas = Replicas::new(NodeId(3), own.clone(), Arc::new(Damaged(fault)), bulk.clone());
-            let (id, nodes) = (SliceId { session: SessionId(1), number: 1 }, vec![NodeId(1), NodeId(2)]);
-            assert_eq!(replicas.get(SlicePart { id, at: 0, len: 2 * BLOCK as u32, nodes }).await.err(), Some(fault));
+            let (_dir, _, replicas) = replicas_with(tokio::runtime::Handle::current(), move |from, part| {
+                Err(if (from, part.len as usize) == (NodeId(2), BLOCK) { fault } else { SliceFault::Damaged })
+            });
+            let whole = SlicePart { id: SLICE, at: 0, len: 2 * BLOCK as u32, nodes: vec![NodeId(1), NodeId(2)] };
+            assert_eq!(replicas.get(whole).await.err(), Some(fault));
         }
     }
 
