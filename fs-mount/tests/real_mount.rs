@@ -161,11 +161,13 @@ fn holes_are_made_and_found_in_whole_blocks() {
     file.write_all_at(&[2; 100], (1 << 20) + 1_000).unwrap();
     assert_eq!(rustix::fs::seek(&file, SeekFrom::Hole(0)), Ok(4096));
     assert_eq!(rustix::fs::seek(&file, SeekFrom::Data(4096)), Ok(1 << 20));
+    assert_eq!(rustix::fs::seek(&file, SeekFrom::Hole(1 << 20)), Ok((1 << 20) + 1_100), "the end is a hole");
     let punch = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
     rustix::fs::fallocate(&file, punch, 0, 4096).unwrap();
     assert_eq!(rustix::fs::seek(&file, SeekFrom::Hole(0)), Ok(0));
     rustix::fs::fallocate(&file, FallocateFlags::empty(), 1 << 20, 1 << 20).unwrap();
     assert_eq!(file.metadata().unwrap().len(), 2 << 20);
+    assert_eq!(rustix::fs::seek(&file, SeekFrom::Hole(1 << 20)), Ok((1 << 20) + 4096), "so is a reserved block");
     let mut page = [9; 4096];
     file.read_exact_at(&mut page, 0).unwrap();
     assert_eq!(page, [0; 4096]);

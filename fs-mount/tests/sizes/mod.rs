@@ -170,24 +170,36 @@ fn a_read_ends_where_another_mount_has_cut_the_file() {
 
 /// The simulator's kernel relies on this.
 #[test]
-fn a_write_waits_for_the_read_of_its_page() {
+fn a_write_waits_for_the_read_of_its_own_page_only() {
+    assert_eq!([0, 1 << 20].map(passes_the_read_of_the_first_page), [false, true]);
+}
+
+/// Whether a write at this offset reaches the mount while the kernel waits for the file's first page.
+fn passes_the_read_of_the_first_page(offset: u64) -> bool {
     let scene = Scene::new();
+    let path = scene.mounts[0].path("file");
+    let here = scene.finish(spawn(move || File::options().write(true).open(path).unwrap()), drop);
     scene.caller.holds_writes.store(true, Ordering::SeqCst);
     let read = scene.begin_read(0);
     scene.answer(scene.next());
-    let (page, here, (tell, told)) = (scene.next(), scene.here.try_clone().unwrap(), channel());
+    let (page, (tell, told)) = (scene.next(), channel());
     assert!(matches!(page.1, Call::Read { .. }));
-    let writer = spawn(move || tell.send(rustix::thread::gettid()).map(|()| append(&here, "!")).unwrap());
-    let thread = told.recv().unwrap().as_raw_pid() as u32;
+    let writer = spawn(move || {
+        tell.send(rustix::thread::gettid()).unwrap();
+        here.write_all_at(b"!", offset).unwrap();
+    });
+    let (thread, mut has_passed) = (told.recv().unwrap().as_raw_pid(), false);
     wait_until(|| {
-        let early = scene.requests.try_recv().ok();
-        assert!(!matches!(early, Some((_, Call::Write { .. }, _))), "the write has passed the read");
-        early.into_iter().for_each(|request| _ = scene.answer(request));
-        has_state(thread, 'D')
+        for request in scene.requests.try_iter() {
+            has_passed |= matches!(request.1, Call::Write { .. });
+            scene.answer(request);
+        }
+        has_passed || fs::read_to_string(format!("/proc/{thread}/wchan")).is_ok_and(|waits| waits.contains("folio"))
     });
     scene.answer(page);
     scene.finish(read, drop);
     scene.finish(writer, drop);
+    has_passed
 }
 
 /// A seek that waited for one certain size would make the file grow beyond its old one.

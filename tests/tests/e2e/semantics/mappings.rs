@@ -129,8 +129,9 @@ file = os.open("sparse", os.O_RDWR | os.O_CREAT)
 os.ftruncate(file, 1 << 20)
 reader, mapped = os.open("sparse", os.O_RDONLY), mmap.mmap(file, 0)
 mapped[8192:8195] = b"new"
-assert os.lseek(os.open("sparse", os.O_RDONLY), 0, os.SEEK_DATA) == 8192
 assert os.system("cp sparse copy") == 0 and content("copy") == mapped[:]
+mapped[4096:4099] = b"new"
+assert os.lseek(os.open("sparse", os.O_RDONLY), 0, os.SEEK_DATA) == 4096
 "#;
     for durable in ["fsync", "op"] {
         run(durable, script);
