@@ -50,6 +50,15 @@ fn wait_for_warning(mount: &mut Mount, words: &str) {
     eventually(&format!("the mount says {words:?}"), SOON, || mount.process().said().contains(words).then_some(()));
 }
 
+/// Freezes a mount during work that waits for the end of its session. It has a new one when it answers again.
+fn while_frozen(mount: &mut Mount, work: impl FnOnce()) {
+    mount.sync();
+    mount.process().signal(Signal::STOP);
+    work();
+    mount.process().signal(Signal::CONT);
+    eventually("the mount works again", SOON, || std::fs::write(mount.path("other"), "x").ok());
+}
+
 const NEW_TABLE: &str = "mkdir app; sqlite3 app/db 'pragma journal_mode = wal; create table t (v)'";
 const ALL_ROWS: &str = "sqlite3 app/db 'pragma integrity_check; select group_concat(v) from t'";
 
@@ -85,6 +94,24 @@ fn sqlite_in_wal_mode_goes_on_with_all_commits_after_the_death_of_the_first_moun
     a.process().kill();
     reader.process.wait_for_line("one,two", SOON);
     reader.end();
+}
+
+#[test]
+fn sqlite_in_wal_mode_commits_nothing_on_a_mount_that_has_lost_the_database_with_its_session() {
+    let Some(cluster) = program("sqlite3").map(|_| Cluster::start()) else { return };
+    let (mut a, b) = two(&cluster);
+    sh(a.dir(), NEW_TABLE);
+    let mut first = Fed::start(&a, "sqlite3 app/db");
+    first.insert("one");
+    let mut second =
+        Fed::start(&b, &format!("sh -c \"until {ALL_ROWS} < /dev/null; do :; done; exec sqlite3 app/db\""));
+    while_frozen(&mut a, || second.insert("two"));
+    writeln!(first.input, "insert into t values ('late');").unwrap();
+    drop(first.input);
+    assert!(!first.process.wait_for_end(SOON).success(), "{}", first.process.said());
+    second.insert("three");
+    second.end();
+    assert_eq!(sh(a.dir(), ALL_ROWS), "ok\none,two,three\n");
 }
 
 #[test]
@@ -148,12 +175,7 @@ fn lmdb_commits_nothing_on_a_mount_that_has_lost_the_database_with_its_session()
     let Some(cluster) = program("mdb_load").map(|_| Cluster::start()) else { return };
     let (mut a, mut b) = two(&cluster);
     let [Fed { mut process, mut input }, second] = load_beside(&a, &mut b, LOAD);
-    a.sync();
-    a.process().signal(Signal::STOP);
-    second.end();
-    a.process().signal(Signal::CONT);
-    // The mount has a new session when it answers again.
-    eventually("the mount works again", SOON, || std::fs::write(a.path("other"), "x").ok());
+    while_frozen(&mut a, || second.end());
     writeln!(input, "first\n1").unwrap();
     drop(input);
     process.wait_for_end(SOON);
