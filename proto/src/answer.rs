@@ -7,7 +7,9 @@ use crate::packed::unpack;
 use crate::session::read_client;
 use crate::types::few_nodes;
 use crate::v1::{self, answer::Is, piece::Source};
-use baton_core::limits::{LAYOUT_EXTENTS_MAX, LISTING_MAX, RULES_MAX, SLICE_MAX, XATTR_LIST_MAX, XATTR_VALUE_MAX};
+use baton_core::limits::{
+    EXTENTS_AT_ONCE, LAYOUT_EXTENTS_MAX, LISTING_MAX, RULES_MAX, SLICE_MAX, XATTR_LIST_MAX, XATTR_VALUE_MAX,
+};
 use baton_core::meta::locks::InTheWay;
 use baton_core::meta::ops::PlaceFiles;
 use baton_core::meta::{Answer, DirEntry, Layout, Piece, PieceSource, StatFs};
@@ -116,6 +118,10 @@ impl From<Answer> for v1::Answer {
             }
             Answer::Reserved(first) => Is::Reserved(first.0),
             Answer::Terms(terms) => Is::Terms(terms.into()),
+            Answer::Ranges { ranges, end } => {
+                let ranges = ranges.into_iter().map(|(start, end)| v1::ranges::Range { start, end }).collect();
+                Is::Ranges(v1::Ranges { ranges, end })
+            }
             Answer::Xattr(value) => Is::Xattr(value),
             Answer::XattrNames(names) => Is::XattrNames(names),
             Answer::StatFs(stat) => Is::StatFs(stat.into()),
@@ -167,6 +173,10 @@ impl TryFrom<v1::Answer> for Answer {
             },
             Is::Reserved(first) => Answer::Reserved(need(first, "reserved")?),
             Is::Terms(terms) => Answer::Terms(need(Some(terms), "terms")?),
+            Is::Ranges(v1::Ranges { ranges, end }) => {
+                at_most(ranges.len(), EXTENTS_AT_ONCE, "ranges")?;
+                Answer::Ranges { ranges: ranges.into_iter().map(|range| (range.start, range.end)).collect(), end }
+            }
             Is::Xattr(value) => {
                 at_most(value.len(), XATTR_VALUE_MAX, "xattr")?;
                 Answer::Xattr(value)

@@ -20,7 +20,8 @@ messages! {
     GiveWay = v1::GiveWay {};
     GetTerms = v1::GetTerms {};
     Terms = v1::Terms {
-        lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range, has_joint_writes, has_long_writes
+        lasts, date, has_rules, has_locks, has_large, has_handover, has_copy_range, has_joint_writes, has_long_writes,
+        has_ranges
     };
 }
 

@@ -21,7 +21,7 @@ choices! {
     }
     Query = WireQuery {
         Lookup, GetAttr, ReadLink, ReadDir, Open, ReadLayout, Seek, GetXattr, ListXattr, GetStatFs, GetLock,
-        AwaitsLock, ListRules, GetTerms,
+        AwaitsLock, ListRules, GetTerms, ListRanges,
     }
 }
 
@@ -69,6 +69,7 @@ messages! {
     Open = v1::Open { ino, read, write, exec };
     ReadLayout = v1::ReadLayout { ino, offset, len } if read_fits;
     Seek = v1::Seek { ino, offset, what };
+    ListRanges = v1::ListRanges { ino, offset };
     GetXattr = v1::GetXattr { ino, name };
     ListXattr = v1::ListXattr { ino };
     GetStatFs = v1::GetStatFs {};

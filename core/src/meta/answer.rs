@@ -54,6 +54,11 @@ pub enum Answer {
     /// The first one of the reserved inode numbers.
     Reserved(Ino),
     Terms(Terms),
+    /// The start and the end of allocated ranges, in order, and whether the file has no later ones.
+    Ranges {
+        ranges: Vec<(u64, u64)>,
+        end: bool,
+    },
 }
 
 /// The terms on which a mount may work ahead.
@@ -78,6 +83,8 @@ pub struct Terms {
     pub has_joint_writes: bool,
     /// Whether a merged write may fill a whole slice.
     pub has_long_writes: bool,
+    /// Whether all nodes can list the allocated ranges of a file.
+    pub has_ranges: bool,
 }
 
 /// An entry of a listing. The caller adds `.` and `..` itself.

@@ -54,7 +54,7 @@ operations! {
     /// An operation that only reads.
     Query {
         Lookup, GetAttr, ReadLink, ReadDir, Open, ReadLayout, Seek, GetXattr, ListXattr, GetStatFs, GetLock,
-        AwaitsLock, ListRules, GetTerms,
+        AwaitsLock, ListRules, GetTerms, ListRanges,
     }
 }
 

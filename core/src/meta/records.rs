@@ -104,7 +104,7 @@ impl Query {
             Query::Open(op) => Some(Object::Whole(op.ino)),
             Query::GetXattr(op) => Some(Object::Whole(op.ino)),
             Query::ListXattr(op) => Some(Object::Whole(op.ino)),
-            Query::Lookup(_) | Query::ReadLayout(_) | Query::Seek(_) => None,
+            Query::Lookup(_) | Query::ReadLayout(_) | Query::Seek(_) | Query::ListRanges(_) => None,
             Query::GetTerms(_) => None,
             Query::GetStatFs(_) | Query::GetLock(_) | Query::AwaitsLock(_) | Query::ListRules(_) => None,
         }
@@ -116,6 +116,7 @@ impl Query {
             Query::Lookup(op) => Some(op.dir),
             Query::ReadLayout(op) => Some(op.ino),
             Query::Seek(op) => Some(op.ino),
+            Query::ListRanges(op) => Some(op.ino),
             query => Some(query.about()?.ino()),
         }
     }

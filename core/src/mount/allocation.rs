@@ -1,15 +1,16 @@
 //! # The allocated ranges of a delegated file
 //!
 //! A write makes a file's allocated size grow by the holes that it fills, so a holder has to know these. The inode shows
-//! whether a file has none. From there, the holder follows the holes that its own writes, truncations and calls of
-//! `fallocate` leave. Assemblers and linkers write every file in this way, and RocksDB reserves room beyond the end of its log.
+//! whether a file has none. Otherwise a node lists its ranges. From there, the holder follows the holes that its own writes,
+//! truncations and calls of `fallocate` leave. Assemblers and linkers write every file in this way, and RocksDB reserves room
+//! beyond the end of its log.
 //!
 //! Operations see each range as one extent, whatever pieces the nodes have there.
 //!
 //! Invariant: the ranges do not touch each other, and they count for one version of the content only.
 
-use crate::meta::ops::{Fallocate, FallocateHow, SetAttr, Write, WriteAt};
-use crate::meta::{Content, Extent, Inode, Key, Op, Value};
+use crate::meta::ops::{FallocateHow, SetAttr, Write, WriteAt};
+use crate::meta::{Answer, Content, Extent, Inode, Key, Op, Value};
 use crate::types::{Ino, Version};
 use std::collections::BTreeMap;
 
@@ -21,6 +22,27 @@ pub(super) fn makes_first_hole(op: &Op, file: &Inode) -> bool {
         _ => None,
     };
     file.is_dense() && start.is_some_and(|start| start > file.size)
+}
+
+/// The range that the nodes have allocated or freed for a holder. They send no extents with their reply.
+pub(super) struct Forwarded {
+    pub(super) ino: Ino,
+    from: u64,
+    to: u64,
+    frees: bool,
+}
+
+impl Forwarded {
+    pub(super) fn of(op: &Op, answer: &Answer) -> Option<Forwarded> {
+        let (ino, from, len, frees) = match (op, answer) {
+            (Op::Fallocate(op), Answer::Attr(_)) => (op.ino, op.offset, op.len, op.how == FallocateHow::PunchHole),
+            (Op::Write(op @ Write { at: WriteAt::Offset(_) | WriteAt::End, .. }), Answer::Written { offset, .. }) => {
+                (op.ino, *offset, op.data.size(), false)
+            }
+            _ => return None,
+        };
+        (len > 0).then_some(Forwarded { ino, from, to: from.saturating_add(len), frees })
+    }
 }
 
 #[derive(Clone)]
@@ -38,6 +60,27 @@ impl Allocation {
             allocated: file.size,
             starts: (file.size > 0).then_some((file.size, 0)).into_iter().collect(),
         }
+    }
+
+    /// Begins a list of a file's ranges. It [is of](Self::is_of) the file once it has them all.
+    pub(super) fn none_of(file: &Inode) -> Allocation {
+        Allocation { content: file.content, allocated: 0, starts: BTreeMap::new() }
+    }
+
+    /// Returns the end of the last range.
+    pub(super) fn end(&self) -> u64 {
+        self.starts.last_key_value().map_or(0, |(end, _)| *end)
+    }
+
+    /// Adds a range behind all others. Returns `false` if it does not lie there.
+    pub(super) fn push(&mut self, (start, end): (u64, u64)) -> bool {
+        let is_next = self.end() <= start && start < end;
+        if is_next {
+            self.allocated += end - start;
+            let start = self.starts.remove(&start).unwrap_or(start);
+            self.starts.insert(end, start);
+        }
+        is_next
     }
 
     pub(super) fn is_of(&self, file: &Inode) -> bool {
@@ -72,16 +115,15 @@ impl Allocation {
         (self.content, self.allocated) = (file.content, file.allocated);
     }
 
-    /// Applies an `fallocate` that the nodes have finished. They send no extents with their reply.
-    pub(super) fn follow_fallocate(&mut self, op: &Fallocate) {
-        let (from, to) = (op.offset, op.offset.saturating_add(op.len));
+    /// Applies a change that the nodes have made.
+    pub(super) fn follow_forwarded(&mut self, &Forwarded { from, to, frees, .. }: &Forwarded) {
         let (mut first, mut last) = (from, to);
         while let Some((&end, &start)) = self.starts.range(from..).next().filter(|(_, start)| **start <= to) {
             self.starts.remove(&end);
             self.allocated -= end - start;
             (first, last) = (first.min(start), last.max(end));
         }
-        let left = if op.how == FallocateHow::PunchHole { &[(first, from), (to, last)][..] } else { &[(first, last)] };
+        let left = if frees { &[(first, from), (to, last)][..] } else { &[(first, last)] };
         for &(start, end) in left.iter().filter(|(start, end)| start < end) {
             self.starts.insert(end, start);
             self.allocated += end - start;

@@ -4,12 +4,12 @@
 //! These records are the truth, and the nodes' state follows them. They have neither the bytes of files nor the values
 //! of extended attributes: the mount finds those in its journal, or at a node.
 
-use super::allocation::Allocation;
+use super::allocation::{Allocation, Forwarded};
 use super::xattrs::Xattrs;
 use crate::limits::{DELEGATED_AT_ONCE, DELEGATED_MAX, DELEGATED_NAMES_MIN, FORGOTTEN_AT_ONCE};
 use crate::meta::locks::FileLocks;
-use crate::meta::ops::{Fallocate, Write, WriteAt};
-use crate::meta::{Entry, Fault, Inode, Key, Op, Store, Value};
+use crate::meta::ops::{Write, WriteAt};
+use crate::meta::{Answer, Entry, Fault, Inode, Key, Op, Store, Value};
 use crate::types::{Cookie, HintedMap, Ino, Kind, Name, Version};
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -192,9 +192,11 @@ impl Records {
         (file.inode, file.used) = (after, now);
     }
 
-    /// Follows an `fallocate` of the nodes, before the records in their reply are kept.
-    pub(super) fn follow_fallocate(&mut self, op: &Fallocate) {
-        self.change_allocation(op.ino, |known| known.follow_fallocate(op));
+    /// Follows a write or an `fallocate` of the nodes, before the records in their reply are kept.
+    pub(super) fn follow_forwarded(&mut self, op: &Op, answer: &Answer) {
+        if let Some(change) = Forwarded::of(op, answer) {
+            self.change_allocation(change.ino, |known| known.follow_forwarded(&change));
+        }
     }
 
     fn keep_allocation(&mut self, ino: Ino, changes: &BTreeMap<Key, Option<Value>>) {
@@ -210,11 +212,29 @@ impl Records {
     fn change_allocation(&mut self, ino: Ino, change: impl FnOnce(&mut Allocation)) {
         let (sparse, Some(file)) = (self.take_allocation(ino), self.inode(ino)) else { return };
         let known = if file.is_dense() { Some(Allocation::of_dense(file)) } else { sparse };
-        if let Some(mut known) = known.filter(|known| known.is_of(file) && self.ranges + known.count() < RANGES_MAX) {
+        if let Some(mut known) = known.filter(|known| self.can_keep(file, known)) {
             change(&mut known);
-            self.ranges += known.count();
-            self.sparse.insert(ino, known);
+            self.put_allocation(ino, known);
         }
+    }
+
+    /// Keeps the ranges that a node has listed. Returns `false` if they are not all of the file's, or too many.
+    pub(super) fn keep_listed(&mut self, ino: Ino, listed: Allocation) -> bool {
+        self.take_allocation(ino);
+        let keeps = self.inode(ino).is_some_and(|file| self.can_keep(file, &listed));
+        if keeps {
+            self.put_allocation(ino, listed);
+        }
+        keeps
+    }
+
+    fn can_keep(&self, file: &Inode, known: &Allocation) -> bool {
+        known.is_of(file) && self.ranges + known.count() < RANGES_MAX
+    }
+
+    fn put_allocation(&mut self, ino: Ino, known: Allocation) {
+        self.ranges += known.count();
+        self.sparse.insert(ino, known);
     }
 
     fn take_allocation(&mut self, ino: Ino) -> Option<Allocation> {

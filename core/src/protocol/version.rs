@@ -127,8 +127,11 @@ pub(crate) const REPLAYS_LONG_WRITES: u32 = 30;
 /// The first version in which a forwarded command waits while its session keeps too many unacknowledged records.
 pub(crate) const BOUNDS_FORWARDS: u32 = 31;
 
+/// The first version whose nodes list the allocated ranges of a file.
+pub(crate) const LISTS_RANGES: u32 = 32;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = BOUNDS_FORWARDS;
+pub const NEWEST: u32 = LISTS_RANGES;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

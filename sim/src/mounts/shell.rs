@@ -4,7 +4,7 @@ use super::mistakes::{Heard, Mistakes, is_replayed_lock, lends_only_inodes};
 use crate::clock::Clock;
 use crate::planted::Planted;
 use crate::scene::{Event, Incarnation, Scene};
-use baton_core::meta::Op;
+use baton_core::meta::{Op, Query};
 use baton_core::mount::{Caching, Config, Durable, Forget, Input, MountMachine, Output, Patience};
 use baton_core::session::{ToMount, ToNode};
 use baton_core::types::SessionId;
@@ -150,6 +150,9 @@ impl Shell {
 
     pub(super) fn send(&mut self, scene: &mut Scene, message: ToNode) {
         let Some(stream) = self.stream else { return };
+        if let ToNode::Ask { query: Query::ListRanges(page), .. } = &message {
+            scene.count(if page.offset == 0 { "ranges asked for" } else { "further ranges asked for" });
+        }
         if let ToNode::Commands(commands) = &message {
             for command in commands {
                 if matches!(command.op, Op::DelegateLarge(_)) {

@@ -5,7 +5,8 @@
 //!
 //! That pause ends early after a streak of changes that no other mount has interrupted: these have cost more than a
 //! delegation by then. Each recall makes the streak four times as long, unless the delegation had paid off.
-//! A large directory costs more, so it takes a streak in proportion to its size.
+//! A large directory costs more, so it takes a streak in proportion to its size. So does a file with holes, but only
+//! the pages of its ranges show their number: each attempt gets as many pages as the streak before it had changes.
 //!
 //! On a [tour](super::tour) through many directories, the mount asks for each at its first change.
 //!
@@ -31,6 +32,9 @@ const STREAK: usize = 8;
 const PAID_OFF: usize = 256;
 /// A large directory takes a streak of one change for this many names. Listing them costs less than a commit.
 const NAMES_FOR_A_CHANGE: usize = 256;
+/// The pages of ranges that a file gets without a streak, and with any streak.
+const RANGE_PAGES_MIN: usize = 4;
+const RANGE_PAGES_MAX: usize = 256;
 /// After this many removals or renames in a row, the program is taken to go through whole directories.
 const SWEEP: usize = 8;
 /// The pause that ends a sweep, and the most directories that it remembers.
@@ -207,6 +211,11 @@ impl Habits {
             habit.streak = 0;
         }
         asks
+    }
+
+    /// Returns the number of pages that the ranges of a file are worth.
+    pub(super) fn pages_for(&self, file: Ino) -> usize {
+        self.of.get(&file).map_or(0, |habit| habit.streak).clamp(RANGE_PAGES_MIN, RANGE_PAGES_MAX)
     }
 
     /// Notes that a request has brought something, so that another one may too.

@@ -1,19 +1,22 @@
-//! Lists the names of a large directory that was just delegated.
+//! Lists the parts of a delegated object that no reply brings: the names of a large directory, or the allocated ranges of
+//! a file with holes.
 //!
 //! ```text
 //!   DelegateLarge --reply: the inode--> incomplete --ReadDir, page by page--> held like any other directory
-//!                                            \--recalled--> returned at once
+//!   a forwarded write --its reply--> the file's changes wait --ListRanges, page by page--> written ahead
+//!                                            \--recalled, or too many pages--> returned at once
 //! ```
-//! Nobody can change the directory meanwhile: the state refuses other mounts, and this mount's changes wait. So the pages
+//! Nobody can change the object meanwhile: the state refuses other mounts, and this mount's changes wait. So the pages
 //! fit together, whenever each of them is answered.
 //!
 //! Invariants:
-//! * one directory is loaded at a time;
-//! * a directory is used only if it has as many names as its inode says.
+//! * one object is loaded at a time;
+//! * a directory is used only if it has as many names as its inode says, and ranges only if they have as many bytes.
 
 use crate::limits::DELEGATED_AT_ONCE;
-use crate::meta::ops::ReadDir;
-use crate::meta::{Answer, Entry, Query};
+use crate::meta::ops::{ListRanges, ReadDir};
+use crate::meta::{Answer, DirEntry, Entry, Inode, Query};
+use crate::mount::allocation::Allocation;
 use crate::mount::records::Records;
 use crate::session::Reply;
 use crate::types::{Cookie, Ino};
@@ -24,14 +27,23 @@ pub(crate) struct Loading {
     stage: Stage,
 }
 
-#[derive(Clone, Copy)]
 enum Stage {
     Idle,
     /// The command that delegates a directory is under way.
     Expected,
-    /// The page after this place is to be asked for.
-    Due(Ino, Cookie),
-    Asked(Ino),
+    Listing {
+        ino: Ino,
+        progress: Progress,
+        /// Whether the question for the next page is under way.
+        is_asked: bool,
+    },
+}
+
+enum Progress {
+    /// The place after which the next page begins.
+    Names(Cookie),
+    /// The ranges so far, and the number of pages that may still come.
+    Ranges(Allocation, usize),
 }
 
 impl Default for Loading {
@@ -45,13 +57,18 @@ impl Loading {
         matches!(self.stage, Stage::Idle)
     }
 
+    /// Returns the object that is being listed.
+    pub(super) fn object(&self) -> Option<Ino> {
+        if let Stage::Listing { ino, .. } = self.stage { Some(ino) } else { None }
+    }
+
     pub(super) fn expect(&mut self) {
         self.stage = Stage::Expected;
     }
 
-    /// Notes that a directory was returned.
+    /// Notes that an object was returned.
     pub(super) fn left(&mut self, gone: Ino) {
-        if matches!(self.stage, Stage::Due(dir, _) | Stage::Asked(dir) if dir == gone) {
+        if self.object() == Some(gone) {
             self.stop();
         }
     }
@@ -61,39 +78,60 @@ impl Loading {
     }
 
     /// Begins to load a directory, if the mount has got it.
-    pub(super) fn begin(&mut self, dir: Ino, records: &mut Records) {
+    pub(super) fn begin_names(&mut self, dir: Ino, records: &mut Records) {
         if records.holds(dir) {
             records.incomplete = Some(dir);
-            self.stage = Stage::Due(dir, Cookie(0));
+            self.stage = Stage::Listing { ino: dir, progress: Progress::Names(Cookie(0)), is_asked: false };
         } else {
             self.stop();
         }
     }
 
-    /// Returns the question for the next page, if it is due. No answer to an earlier one may be taken after that.
-    pub(crate) fn next_page(&mut self) -> Option<Query> {
-        let Stage::Due(ino, after) = self.stage else { return None };
-        self.stage = Stage::Asked(ino);
-        Some(ReadDir { ino, after, max: self.page as u32, attrs: false }.into())
+    /// Begins to load the ranges of a file, in this many pages at most.
+    pub(super) fn begin_ranges(&mut self, ino: Ino, file: &Inode, pages: usize) {
+        self.stage =
+            Stage::Listing { ino, progress: Progress::Ranges(Allocation::none_of(file), pages), is_asked: false };
     }
 
-    /// Takes the answer for a page. Fails with the directory if that cannot be loaded, and has to be returned.
+    /// Returns the question for the next page, if it is due. No answer to an earlier one may be taken after that.
+    pub(crate) fn next_page(&mut self) -> Option<Query> {
+        let Stage::Listing { ino, progress, is_asked: is_asked @ false } = &mut self.stage else { return None };
+        *is_asked = true;
+        Some(match progress {
+            Progress::Names(after) => ReadDir { ino: *ino, after: *after, max: self.page as u32, attrs: false }.into(),
+            Progress::Ranges(known, _) => ListRanges { ino: *ino, offset: known.end() }.into(),
+        })
+    }
+
+    /// Takes the answer for a page. Fails with the object if that cannot be loaded, and has to be returned.
     pub(super) fn page_came(&mut self, reply: Reply, records: &mut Records, now: u64) -> Result<(), Ino> {
-        let Stage::Asked(dir) = self.stage else { return Ok(()) };
-        let Reply::Done(Answer::Listing { entries, end }) = reply else { return Err(dir) };
-        let last = entries.last().map(|last| last.cookie);
-        for entry in entries {
-            let (name, entry) = (entry.name, Entry { ino: entry.ino, kind: entry.kind, cookie: entry.cookie });
-            records.keep_name(dir, name, Some(entry));
-        }
-        records.is_used(dir, now);
-        match last {
-            Some(last) if !end => self.stage = Stage::Due(dir, last),
-            _ if records.has_all_names_of(dir) => {
-                records.incomplete = None;
-                self.stop();
+        let Stage::Listing { ino, ref mut progress, is_asked: ref mut is_asked @ true } = self.stage else {
+            return Ok(());
+        };
+        records.is_used(ino, now);
+        let (may_go_on, is_complete) = match (progress, reply) {
+            (Progress::Names(after), Reply::Done(Answer::Listing { entries, end })) => {
+                let last = entries.last().filter(|_| !end).map(|last| last.cookie);
+                for DirEntry { name, ino: found, kind, cookie, .. } in entries {
+                    records.keep_name(ino, name, Some(Entry { ino: found, kind, cookie }));
+                }
+                *after = last.unwrap_or(*after);
+                (last.is_some(), last.is_none() && records.has_all_names_of(ino))
             }
-            _ => return Err(dir),
+            (Progress::Ranges(known, pages), Reply::Done(Answer::Ranges { ranges, end })) => {
+                let fits = ranges.into_iter().all(|range| known.push(range));
+                *pages -= 1;
+                (fits && !end && *pages > 0, fits && end && records.keep_listed(ino, known.clone()))
+            }
+            _ => (false, false),
+        };
+        if is_complete {
+            records.incomplete = None;
+            self.stop();
+        } else if may_go_on {
+            *is_asked = false;
+        } else {
+            return Err(ino);
         }
         Ok(())
     }

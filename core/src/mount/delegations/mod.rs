@@ -10,8 +10,8 @@
 //!                                  pinned
 //! ```
 //! A leaving object is still used, but the kernel may keep nothing new of it. [`requests`] chooses the objects to ask for,
-//! and [`loading`] gets the names of large directories. A [`handover`] lets the kernel keep what it knows, and holds up
-//! the object's changes meanwhile.
+//! and [`loading`] gets the names of large directories and the ranges of files with holes. A [`handover`] lets the kernel
+//! keep what it knows, and holds up the object's changes meanwhile.
 //!
 //! Invariants:
 //! * records are used only while the lease lasts. If it ends, everything is returned;
@@ -107,7 +107,9 @@ impl Delegations {
     }
 
     pub(super) fn holds_up_changes(&self, ino: Ino, now: u64) -> bool {
-        self.records.is_busy(ino) || self.handover.holds_up_changes(ino, now)
+        // The return of a file may wait for the writes of its mapped pages.
+        let is_loading = self.loading.object() == Some(ino) && !self.leaving.contains(&ino);
+        self.records.is_busy(ino) || is_loading || self.handover.holds_up_changes(ino, now)
     }
 
     fn may_grow(&self, now: u64) -> bool {
@@ -259,9 +261,7 @@ impl Delegations {
         if let Reply::Done(Answer::Records { answer, records }) = reply {
             let records = delegation::decode(&records)?;
             let has_written = matches!(*answer, Answer::Written { .. }) && !records.is_empty();
-            if let (Op::Fallocate(fallocate), Answer::Attr(_)) = (op.plain(), &*answer) {
-                self.records.follow_fallocate(fallocate);
-            }
+            self.records.follow_forwarded(op.plain(), &answer);
             self.records.keep(records, now);
             if has_written && let Op::Write(write) = op.plain() {
                 self.records.was_written(write.ino);
@@ -310,28 +310,39 @@ impl Delegations {
             }
             &Op::DelegateLarge(DelegateLarge { dir }) => {
                 self.records.unpin(dir);
-                self.loading.begin(dir, &mut self.records);
+                self.loading.begin_names(dir, &mut self.records);
             }
             Op::Forward(Forward { op, held, made, .. }) => {
                 held.iter().chain(made).for_each(|ino| self.records.unpin(*ino));
                 self.leaving.extend(made.filter(|unused| !self.records.holds(*unused)));
-                for &ino in held {
-                    let Some(file) = self.records.inode(ino) else { continue };
-                    // The nodes free the extents under a cover later, and do not tell the holder.
-                    if file.covers > 0 || op.changes_bytes_of() == Some(ino) && self.records.allocation(ino).is_none() {
-                        self.give_up(ino, now);
-                    }
-                }
+                held.iter().for_each(|ino| self.follow_ranges(*ino, op, now));
             }
             Op::Return(back) => back.dirs.iter().chain(&back.others).for_each(|ino| self.was_returned(*ino)),
             _ => {}
         }
     }
 
-    /// Takes a page of the large directory that is being loaded.
+    /// Has a file's ranges listed if a write was forwarded for lack of them. The file goes back if the mount cannot
+    /// follow them.
+    fn follow_ranges(&mut self, ino: Ino, op: &Op, now: u64) {
+        let Some(file) = self.records.inode(ino) else { return };
+        let are_unknown = op.changes_bytes_of() == Some(ino) && self.records.allocation(ino).is_none();
+        let can_list = self.lease.terms.has_ranges && self.loading.is_idle() && !self.leaving.contains(&ino);
+        // The nodes free the extents under a cover later, and do not tell the holder.
+        if file.covers > 0 || are_unknown && !(can_list && matches!(op, Op::Write(_))) {
+            self.give_up(ino, now);
+        } else if are_unknown {
+            self.loading.begin_ranges(ino, file, self.habits.pages_for(ino));
+        }
+    }
+
+    /// Takes a page of the object that is being loaded. A leaving file may have changed meanwhile.
     pub(super) fn page_came(&mut self, reply: Reply, now: u64) {
-        if let Err(dir) = self.loading.page_came(reply, &mut self.records, now) {
-            self.give_up(dir, now);
+        if self.loading.object().is_some_and(|ino| self.leaving.contains(&ino)) && self.records.incomplete.is_none() {
+            return;
+        }
+        if let Err(ino) = self.loading.page_came(reply, &mut self.records, now) {
+            self.give_up(ino, now);
         }
     }
 

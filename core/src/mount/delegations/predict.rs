@@ -161,6 +161,7 @@ impl Store for State<'_> {
 mod tests {
     use super::*;
     use crate::limits::{EXTENTS_AT_ONCE, FILE_SIZE_MAX};
+    use crate::meta::Step;
     use crate::meta::delegation::{self, kept_with};
     use crate::meta::locks::{FileLocks, LockKind, LockOwner};
     use crate::meta::ops::*;
@@ -331,6 +332,95 @@ mod tests {
                 }
             }
         }
+    }
+
+    /// Returns a new holder of the state's file, after its first write.
+    fn after_first_write(world: &mut World, has_ranges: bool) -> Delegations {
+        let mut holder = Delegations::default();
+        holder.lease.terms.has_ranges = has_ranges;
+        fetch(world, &mut holder.records);
+        assert!(!decide_or_forward(world, &mut holder, write(0, 1)));
+        holder
+    }
+
+    /// Answers a holder's questions, with this many extents in each page. Returns the number of pages.
+    fn list_ranges(world: &World, holder: &mut Delegations, extents_at_once: usize) -> usize {
+        let answer_one = || {
+            let page = holder.loading.next_page()?;
+            assert!(holder.holds_up_changes(FILE, 0));
+            let mut txn = Txn::new(&world.store, NOW);
+            txn.extents_at_once = extents_at_once;
+            holder.page_came(Reply::Done(page.run(&mut txn, &Cred::ROOT).unwrap()), 0);
+            Some(())
+        };
+        std::iter::from_fn(answer_one).count()
+    }
+
+    fn with_holes(pieces: impl IntoIterator<Item = (u64, u64)>) -> World {
+        let mut world = empty().0;
+        pieces.into_iter().for_each(|(at, len)| _ = world.run(&Cred::ROOT, write(at * 3_000, len * 3_000)).unwrap());
+        world.run(&Cred::ROOT, truncate(1 << 20)).unwrap();
+        world
+    }
+
+    proptest! {
+        #[test]
+        fn a_file_with_older_holes_waits_once_and_has_the_allocated_size_of_the_state(
+            older in prop::collection::vec((0..40u64, 1..9u64), 0..8),
+            steps in prop::collection::vec((0..40u64, 0..5u64), 1..20),
+        ) {
+            let mut world = with_holes(older);
+            let mut holder = after_first_write(&mut world, true);
+            let extents = world.store.0.keys().filter(|key| matches!(key, Key::Extent(..))).count();
+            list_ranges(&world, &mut holder, extents / 4 + 1);
+            prop_assert!(!holder.holds_up_changes(FILE, 0) && !holder.is_leaving(FILE));
+            for (at, len) in steps {
+                let op = if len == 0 { truncate(at * 2_000) } else { write(at * 2_000, len * 2_000) };
+                prop_assert!(decide_or_forward(&mut world, &mut holder, op));
+                let sizes = |file: &Inode| (file.size, file.allocated, file.content);
+                prop_assert_eq!(holder.records.inode(FILE).map(sizes), Some(sizes(&world.inode(FILE))));
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_goes_back_if_its_ranges_take_too_many_pages_or_older_nodes_cannot_list_them() {
+        for (has_ranges, pages) in [(true, 4), (false, 0)] {
+            let mut world = with_holes((1..9).map(|at| (2 * at, 1)));
+            let mut holder = after_first_write(&mut world, has_ranges);
+            assert_eq!(list_ranges(&world, &mut holder, 1), pages);
+            assert!(holder.is_leaving(FILE) && !holder.holds_up_changes(FILE, 0));
+        }
+    }
+
+    /// Parallel writes may have stored their slices before the mount knew the ranges.
+    #[test]
+    fn a_forwarded_slice_needs_no_second_list_of_ranges() {
+        let mut world = with_holes([(1, 1)]);
+        let mut holder = after_first_write(&mut world, true);
+        assert_eq!(list_ranges(&world, &mut holder, EXTENTS_AT_ONCE), 1);
+        let id = SliceId { session: SessionId(1), number: 1 };
+        let data = WriteData::Slice(SliceRef { id, len: 5_000, nodes: vec![NodeId(1)] });
+        let stored = Write { ino: FILE, at: WriteAt::Offset(5_000), data, kill_suid: false };
+        assert!(!decide_or_forward(&mut world, &mut holder, stored.into()));
+        assert_eq!(list_ranges(&world, &mut holder, EXTENTS_AT_ONCE), 0);
+        assert!(decide_or_forward(&mut world, &mut holder, write(4_000, 9_000)));
+        assert_eq!(holder.records.inode(FILE).unwrap().allocated, world.inode(FILE).allocated);
+    }
+
+    #[test]
+    fn only_ranges_that_fit_the_file_are_used() {
+        let used = |ranges: &[(u64, u64)], is_recalled| {
+            let mut holder = after_first_write(&mut with_holes([(1, 1)]), true);
+            holder.loading.next_page();
+            holder.recalled(if is_recalled { vec![FILE] } else { Vec::new() }, 0);
+            holder.page_came(Reply::Done(Answer::Ranges { ranges: ranges.to_vec(), end: true }), 0);
+            assert!(!holder.holds_up_changes(FILE, 0));
+            holder.records.allocation(FILE).is_some()
+        };
+        let [first, second] = [(0, 1), (3_000, 6_000)];
+        assert_eq!([false, true].map(|is_recalled| used(&[first, second], is_recalled)), [true, false]);
+        assert!(!used(&[second], false) && !used(&[second, first], false));
     }
 
     #[test]

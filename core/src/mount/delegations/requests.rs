@@ -58,7 +58,7 @@ impl Delegations {
         if names > self.loading.page {
             return self.ask_for_large(subject, names, now);
         }
-        // A second change would be too late: sweeps, series and tours move on, and a holder knows only the holes that it has made.
+        // A second change would be too late: sweeps, series and tours move on, and older holes would have to be listed.
         let is_on_a_tour = lacks_names && self.habits.comes_on_tour(now);
         if makes_hole || is_in_a_sweep || edited.is_some() || is_on_a_tour {
             self.habits.expects_change(subject, now);

@@ -39,6 +39,7 @@ impl Script {
             has_large: true,
             has_joint_writes: true,
             has_long_writes: true,
+            has_ranges: true,
             has_handover: true,
             has_copy_range: true,
         };

@@ -145,6 +145,7 @@ impl Holders {
             has_copy_range: here.state.replays_copy_range(),
             has_joint_writes: here.state.joins_writes(),
             has_long_writes: here.state.replays_long_writes(),
+            has_ranges: here.state.lists_ranges(),
         }
     }
 

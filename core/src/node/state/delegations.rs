@@ -7,7 +7,7 @@ use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
 use crate::protocol::{
     BOUNDS_FORWARDS, DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, JOINS_WRITES,
-    REPLAYS_COPY_RANGE, REPLAYS_LONG_WRITES, REVOKES_SOME,
+    LISTS_RANGES, REPLAYS_COPY_RANGE, REPLAYS_LONG_WRITES, REVOKES_SOME,
 };
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::Memo;
@@ -48,6 +48,11 @@ impl State {
     /// Whether the version in force lets a replayed write carry as many bytes as a slice.
     pub(in crate::node) fn replays_long_writes(&self) -> bool {
         self.in_force >= Some(REPLAYS_LONG_WRITES)
+    }
+
+    /// Whether the version in force lets a holder list the allocated ranges of a file.
+    pub(in crate::node) fn lists_ranges(&self) -> bool {
+        self.in_force >= Some(LISTS_RANGES)
     }
 
     /// Whether the version in force revokes delegations of sessions that are alive.

@@ -173,7 +173,7 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
         ino().prop_map(Answer::Reserved),
         (attr(), blob(0, 200))
             .prop_map(|(attr, records)| Answer::Records { answer: Box::new(Answer::Attr(attr)), records }),
-        (any::<u64>(), stamp(), any::<[bool; 7]>()).prop_map(|(lasts, date, has)| {
+        (any::<u64>(), stamp(), any::<([bool; 7], bool)>()).prop_map(|(lasts, date, (has, has_ranges))| {
             let [has_rules, has_locks, has_large, has_handover, has_copy_range, has_joint_writes, has_long_writes] =
                 has;
             Answer::Terms(Terms {
@@ -186,8 +186,10 @@ pub(crate) fn answer() -> impl Strategy<Value = Answer> {
                 has_copy_range,
                 has_joint_writes,
                 has_long_writes,
+                has_ranges,
             })
         }),
+        (vec(any::<(u64, u64)>(), 0..5), any::<bool>()).prop_map(|(ranges, end)| Answer::Ranges { ranges, end }),
         blob(0, 200).prop_map(Answer::Xattr),
         blob(0, 200).prop_map(Answer::XattrNames),
         any::<[u64; 4]>().prop_map(|[inodes, allocated, total, free]| Answer::StatFs(StatFs {

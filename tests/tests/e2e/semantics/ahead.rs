@@ -172,6 +172,35 @@ fn files_with_holes_or_without_a_name_are_written_ahead() {
     cluster.assert_sound();
 }
 
+/// The file has more ranges than the mount lists at its first attempt.
+#[test]
+fn a_disk_image_of_another_mount_is_written_ahead() {
+    const RANGES: u64 = 3_000;
+    const WRITES: u64 = 1_000;
+    go_first();
+    let cluster = Cluster::start();
+    let (a, b) = (mount(&cluster.addresses(), "fsync"), cluster.mount());
+    let mut names = (0..).map(|number| number.to_string());
+    // On a busy machine a lease may run out, and then each change waits.
+    eventually_ok(PATIENCE, || {
+        let (name, mut bytes) = (names.next().unwrap(), vec![0; RANGES as usize * 1_000]);
+        let mut write = |file: &File, at: u64, byte: u8| {
+            file.write_all_at(&[byte; 400], at).unwrap();
+            bytes[at as usize..][..400].fill(byte);
+        };
+        let image = File::create_new(b.path(&name)).unwrap();
+        (0..RANGES).for_each(|range| write(&image, range * 1_000 + 600, 1));
+        let (image, before) = (File::options().write(true).open(a.path(&name)).unwrap(), a.received("replies"));
+        (0..WRITES).for_each(|number| write(&image, number * 77_777 % 2_999_000, 2));
+        let (commits, blocks) = (a.received("replies") - before, image.metadata().unwrap().blocks());
+        let allocated = bytes.iter().filter(|byte| **byte != 0).count() as u64;
+        assert!(fs::read(b.path(&name)).unwrap() == bytes);
+        assert_eq!([blocks, fs::metadata(b.path(&name)).unwrap().blocks()], [allocated.div_ceil(512); 2]);
+        if commits < WRITES / 4 { Ok(()) } else { Err(format!("{commits} commits")) }
+    });
+    cluster.assert_sound();
+}
+
 /// RocksDB reserves room beyond the end of its log, and `mkfs` punches holes into a new image.
 #[test]
 fn a_file_is_written_ahead_after_an_fallocate() {
