@@ -46,7 +46,7 @@ impl<S: Store + ?Sized> Txn<'_, S> {
             Query::ReadDir(op) => (op.ino, READ | EXEC),
             Query::ReadLayout(op) => (op.ino, READ),
             Query::Seek(op) => (op.ino, READ),
-            Query::ListRanges(op) => (op.ino, READ),
+            Query::ListRanges(op) => (op.ino, WRITE),
         };
         self.may_use(rights, ino, want)
     }

@@ -2,8 +2,8 @@
 //!
 //! A write is copied from the kernel and waits for its node. Each thread of each program can have one write under way,
 //! so without a limit any user could fill this process's memory, most of all while no node answers. If there is no
-//! room, the FUSE thread that has read the request waits, and reads no other request. Later requests then wait in the
-//! kernel, in the order in which they came.
+//! room, the FUSE thread that has read the request waits with its copy, and reads no other request. Later requests then
+//! wait in the kernel, in the order in which they came.
 //!
 //! This wait always ends. A write ends when its node answers, when its time is over or when the mount is given up, and
 //! none of these needs another request from the kernel. A write waits for a [refresh](super::refresh) only for a

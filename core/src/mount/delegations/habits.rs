@@ -32,9 +32,9 @@ const STREAK: usize = 8;
 const PAID_OFF: usize = 256;
 /// A large directory takes a streak of one change for this many names. Listing them costs less than a commit.
 const NAMES_FOR_A_CHANGE: usize = 256;
-/// The pages of ranges that a file gets without a streak, and with any streak.
+/// The pages of ranges that a file gets without a streak, and the pause after a file had too many for any streak.
 const RANGE_PAGES_MIN: usize = 4;
-const RANGE_PAGES_MAX: usize = 256;
+const LIST_AGAIN_US: u64 = 60_000_000;
 /// After this many removals or renames in a row, the program is taken to go through whole directories.
 const SWEEP: usize = 8;
 /// The pause that ends a sweep, and the most directories that it remembers.
@@ -68,6 +68,8 @@ struct Habit {
     quiet_until: u64,
     /// The end that the pause would have without a streak, or the end of a contest.
     watched_until: u64,
+    /// The time until which the file's ranges are not listed again.
+    unlisted_until: u64,
     recalls: u32,
     /// This mount's changes of names or bytes since the last recall, or since another mount's change.
     streak: usize,
@@ -213,9 +215,14 @@ impl Habits {
         asks
     }
 
-    /// Returns the number of pages that the ranges of a file are worth.
-    pub(super) fn pages_for(&self, file: Ino) -> usize {
-        self.of.get(&file).map_or(0, |habit| habit.streak).clamp(RANGE_PAGES_MIN, RANGE_PAGES_MAX)
+    /// Returns the number of pages that the ranges of a file are worth, unless they were too many lately.
+    pub(super) fn pages_for(&mut self, file: Ino, now: u64) -> Option<usize> {
+        let habit = self.of(file);
+        (now >= habit.unlisted_until).then_some(habit.streak.max(RANGE_PAGES_MIN))
+    }
+
+    pub(super) fn has_too_many_ranges(&mut self, file: Ino, now: u64) {
+        self.of(file).unlisted_until = now + LIST_AGAIN_US;
     }
 
     /// Notes that a request has brought something, so that another one may too.

@@ -21,6 +21,10 @@ use crate::mount::records::Records;
 use crate::session::Reply;
 use crate::types::{Cookie, Ino};
 
+/// The most pages of ranges, and the longest time for them. The writes of the file wait meanwhile, and may have a time limit.
+const RANGE_PAGES_MAX: usize = 256;
+const RANGES_US: u64 = 500_000;
+
 pub(crate) struct Loading {
     /// The number of names in a page. A directory with more names is large.
     pub(crate) page: usize,
@@ -42,8 +46,21 @@ enum Stage {
 enum Progress {
     /// The place after which the next page begins.
     Names(Cookie),
-    /// The ranges so far, and the number of pages that may still come.
-    Ranges(Allocation, usize),
+    Ranges(Ranges),
+}
+
+struct Ranges {
+    known: Allocation,
+    /// The pages so far, and the number that the file is worth.
+    pages: usize,
+    worth: usize,
+    until: u64,
+}
+
+impl Ranges {
+    fn are_too_many(&self, now: u64) -> bool {
+        self.pages >= RANGE_PAGES_MAX || now >= self.until
+    }
 }
 
 impl Default for Loading {
@@ -60,6 +77,11 @@ impl Loading {
     /// Returns the object that is being listed.
     pub(super) fn object(&self) -> Option<Ino> {
         if let Stage::Listing { ino, .. } = self.stage { Some(ino) } else { None }
+    }
+
+    /// Whether a file has more ranges than any attempt could list.
+    pub(super) fn has_too_many_ranges(&self, now: u64) -> bool {
+        matches!(&self.stage, Stage::Listing { progress: Progress::Ranges(ranges), .. } if ranges.are_too_many(now))
     }
 
     pub(super) fn expect(&mut self) {
@@ -88,9 +110,9 @@ impl Loading {
     }
 
     /// Begins to load the ranges of a file, in this many pages at most.
-    pub(super) fn begin_ranges(&mut self, ino: Ino, file: &Inode, pages: usize) {
-        self.stage =
-            Stage::Listing { ino, progress: Progress::Ranges(Allocation::none_of(file), pages), is_asked: false };
+    pub(super) fn begin_ranges(&mut self, ino: Ino, file: &Inode, worth: usize, now: u64) {
+        let ranges = Ranges { known: Allocation::none_of(file), pages: 0, worth, until: now + RANGES_US };
+        self.stage = Stage::Listing { ino, progress: Progress::Ranges(ranges), is_asked: false };
     }
 
     /// Returns the question for the next page, if it is due. No answer to an earlier one may be taken after that.
@@ -99,7 +121,7 @@ impl Loading {
         *is_asked = true;
         Some(match progress {
             Progress::Names(after) => ReadDir { ino: *ino, after: *after, max: self.page as u32, attrs: false }.into(),
-            Progress::Ranges(known, _) => ListRanges { ino: *ino, offset: known.end() }.into(),
+            Progress::Ranges(Ranges { known, .. }) => ListRanges { ino: *ino, offset: known.end() }.into(),
         })
     }
 
@@ -118,10 +140,11 @@ impl Loading {
                 *after = last.unwrap_or(*after);
                 (last.is_some(), last.is_none() && records.has_all_names_of(ino))
             }
-            (Progress::Ranges(known, pages), Reply::Done(Answer::Ranges { ranges, end })) => {
-                let fits = ranges.into_iter().all(|range| known.push(range));
-                *pages -= 1;
-                (fits && !end && *pages > 0, fits && end && records.keep_listed(ino, known.clone()))
+            (Progress::Ranges(so_far), Reply::Done(Answer::Ranges { ranges, end })) => {
+                let fits = ranges.into_iter().all(|range| so_far.known.push(range));
+                so_far.pages += 1;
+                let has_budget = so_far.pages < so_far.worth && !so_far.are_too_many(now);
+                (fits && !end && has_budget, fits && end && records.keep_listed(ino, so_far.known.clone()))
             }
             _ => (false, false),
         };

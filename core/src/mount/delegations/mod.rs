@@ -326,13 +326,17 @@ impl Delegations {
     /// follow them.
     fn follow_ranges(&mut self, ino: Ino, op: &Op, now: u64) {
         let Some(file) = self.records.inode(ino) else { return };
-        let are_unknown = op.changes_bytes_of() == Some(ino) && self.records.allocation(ino).is_none();
-        let can_list = self.lease.terms.has_ranges && self.loading.is_idle() && !self.leaving.contains(&ino);
         // The nodes free the extents under a cover later, and do not tell the holder.
-        if file.covers > 0 || are_unknown && !(can_list && matches!(op, Op::Write(_))) {
-            self.give_up(ino, now);
-        } else if are_unknown {
-            self.loading.begin_ranges(ino, file, self.habits.pages_for(ino));
+        if file.covers > 0 {
+            return self.give_up(ino, now);
+        }
+        if op.changes_bytes_of() != Some(ino) || self.records.allocation(ino).is_some() {
+            return;
+        }
+        let can_list = self.lease.terms.has_ranges && self.loading.is_idle() && !self.leaving.contains(&ino);
+        match self.habits.pages_for(ino, now).filter(|_| can_list && matches!(op, Op::Write(_))) {
+            Some(pages) => self.loading.begin_ranges(ino, file, pages, now),
+            None => self.give_up(ino, now),
         }
     }
 
@@ -342,6 +346,9 @@ impl Delegations {
             return;
         }
         if let Err(ino) = self.loading.page_came(reply, &mut self.records, now) {
+            if self.loading.has_too_many_ranges(now) {
+                self.habits.has_too_many_ranges(ino, now);
+            }
             self.give_up(ino, now);
         }
     }

@@ -393,6 +393,15 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_slow_list_of_ranges_ends_and_is_not_tried_again_for_a_minute() {
+        let mut holder = after_first_write(&mut with_holes([(1, 1)]), true);
+        holder.loading.next_page();
+        holder.page_came(Reply::Done(Answer::Ranges { ranges: vec![(0, 1)], end: false }), 1_000_000);
+        assert!(holder.is_leaving(FILE) && holder.loading.next_page().is_none());
+        assert_eq!([60_000_000, 61_000_000].map(|now| holder.habits.pages_for(FILE, now)), [None, Some(4)]);
+    }
+
     /// Parallel writes may have stored their slices before the mount knew the ranges.
     #[test]
     fn a_forwarded_slice_needs_no_second_list_of_ranges() {
