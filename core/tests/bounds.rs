@@ -243,7 +243,7 @@ impl World {
             ReadLayout { ino, offset: SLICES_FROM, len: READ_MAX }.into(),
             Seek { ino, offset: 0, what: SeekFor::Data }.into(),
             Seek { ino, offset: 0, what: SeekFor::Hole }.into(),
-            ListRanges { ino, offset: 0 }.into(),
+            ListRanges { ino, offset: 0, max: u32::MAX }.into(),
             GetXattr { ino, name: xattr(1) }.into(),
             ListXattr { ino }.into(),
             GetStatFs {}.into(),

@@ -69,7 +69,7 @@ messages! {
     Open = v1::Open { ino, read, write, exec };
     ReadLayout = v1::ReadLayout { ino, offset, len } if read_fits;
     Seek = v1::Seek { ino, offset, what };
-    ListRanges = v1::ListRanges { ino, offset };
+    ListRanges = v1::ListRanges { ino, offset, max };
     GetXattr = v1::GetXattr { ino, name };
     ListXattr = v1::ListXattr { ino };
     GetStatFs = v1::GetStatFs {};

@@ -76,7 +76,7 @@ fn mounts_that_work_ahead_lose_nothing_that_was_synced_or_seen() {
         "delegations revoked",
         "change lost with a session",
         "large directory asked for",
-        "ranges asked for",
+        "further ranges asked for",
         "files lent without their directory",
     ];
     assert_has(&passes((1..=20).chain(found).map(plan)), &kinds);

@@ -26,7 +26,7 @@ const RANGE_PAGES_MAX: usize = 256;
 const RANGES_US: u64 = 500_000;
 
 pub(crate) struct Loading {
-    /// The number of names in a page. A directory with more names is large.
+    /// The most names or extents in a page. A directory with more names is large.
     pub(crate) page: usize,
     stage: Stage,
 }
@@ -121,7 +121,9 @@ impl Loading {
         *is_asked = true;
         Some(match progress {
             Progress::Names(after) => ReadDir { ino: *ino, after: *after, max: self.page as u32, attrs: false }.into(),
-            Progress::Ranges(Ranges { known, .. }) => ListRanges { ino: *ino, offset: known.end() }.into(),
+            Progress::Ranges(Ranges { known, .. }) => {
+                ListRanges { ino: *ino, offset: known.end(), max: self.page as u32 }.into()
+            }
         })
     }
 

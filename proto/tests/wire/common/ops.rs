@@ -245,7 +245,7 @@ pub(crate) fn query() -> impl Strategy<Value = Query> {
         .into()),
         (ino(), xattr_name()).prop_map(|(ino, name)| GetXattr { ino, name }.into()),
         ino().prop_map(|ino| ListXattr { ino }.into()),
-        (ino(), any::<u64>()).prop_map(|(ino, offset)| ListRanges { ino, offset }.into()),
+        (ino(), any::<(u64, u32)>()).prop_map(|(ino, (offset, max))| ListRanges { ino, offset, max }.into()),
         Just(GetStatFs {}.into()),
         (ino(), lock_owner(), any::<[u64; 2]>(), option::of(any::<bool>()))
             .prop_map(|(ino, by, [start, end], exclusive)| GetLock { ino, by, start, end, exclusive }.into()),
