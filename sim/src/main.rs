@@ -55,6 +55,9 @@ struct Args {
     /// In place of other faults, kill a mount, and then each leader
     #[arg(long, conflicts_with = "rivals")]
     elections: bool,
+    /// Programs often rest for about a second after one has made a name ahead, and then use it on several mounts.
+    #[arg(long)]
+    rests: bool,
     /// Threads; every seed is run by one.
     #[arg(long, default_value_t = 1)]
     jobs: u64,
@@ -76,6 +79,7 @@ fn main() -> ExitCode {
         walks: args.walks,
         mappings: args.mappings,
         detours: args.detours,
+        rests: args.rests,
         trace: args.trace,
         ..Plan::new(seed, args.size)
     };
@@ -144,6 +148,7 @@ fn report_failure(verdict: &Verdict, args: &Args) {
         (args.detours, " --detours"),
         (args.rivals, " --rivals"),
         (args.elections, " --elections"),
+        (args.rests, " --rests"),
     ];
     let flags: String = flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
     println!("replay: cargo sim --seed {} --size {}{planted}{flags} --trace\n", verdict.seed, typed(args.size));

@@ -57,6 +57,8 @@ pub struct Plan {
     pub rivals: bool,
     /// The only faults are the deaths of one mount and of each leader.
     pub elections: bool,
+    /// Programs often rest for about a second after one has made a name ahead. Another mount looks at that name next.
+    pub rests: bool,
     /// Mounts work ahead, on a cluster whose version and disks allow it.
     pub ahead: bool,
     /// If they do, one act in this many leaves the home directory of its mount.
@@ -98,6 +100,7 @@ impl Plan {
             detours: false,
             rivals: false,
             elections: false,
+            rests: false,
             ahead: false,
             roams: [5, 25, 100][draw(11, 3) as usize],
             locks_at_home: false,

@@ -130,12 +130,18 @@ fn a_dead_mounts_session_ends_although_each_leader_dies_within_a_lease() {
 }
 
 #[test]
+fn a_kernel_uses_no_name_that_another_mount_has_removed_after_a_rest() {
+    let plans = (1..=8).map(|seed| Plan { rests: true, ..Plan::new(seed, Size::Small).working_ahead() });
+    assert_has(&passes(plans), &["rest after a new name", "new name that is kept longer"]);
+}
+
+#[test]
 fn each_mistake_in_working_ahead_is_seen() {
     for planted in Planted::AHEAD {
-        let plan = |seed| Plan { planted: Some(planted), ..Plan::new(seed, Size::Small).working_ahead() };
+        let rests = planted == Planted::OwnNameKept;
+        let plan = |seed| Plan { planted: Some(planted), rests, ..Plan::new(seed, Size::Small).working_ahead() };
         // The search for a rare mistake begins at the seed that showed it last, which saves minutes.
         let first = match planted {
-            Planted::OwnNameKept => 490,
             Planted::LongDelegationLease => 93,
             Planted::LossUnreported => 76,
             _ => 1,

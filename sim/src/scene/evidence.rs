@@ -17,6 +17,8 @@ pub(crate) struct Evidence {
     pub(crate) turns: Turns,
     /// A look at something that this mount has just changed ahead. The next idle program of another mount takes it.
     pub(crate) news: Option<(usize, Act)>,
+    /// The time before which no program begins a call.
+    pub(crate) rest_until: u64,
     /// A file whose owner changes while the answer to its lookup is late, and the act that checks the owner afterwards.
     pub(crate) given_away: Option<(Ino, Act)>,
     /// The objects that a mount has asked for last, and the first reserved number; for planted mistakes.

@@ -105,7 +105,13 @@ impl Computer {
             scene.count("file copied ahead");
         }
         let strikes = !scene.calm && !scene.plan.rivals && scene.rng.one_in(if is_copy { 5 } else { 150 });
-        if strikes || scene.evidence.news.is_some() || scene.rng.one_in(scene.plan.roams) {
+        let makes = matches!(pending.act, Act::Create { .. } | Act::Mkdir { .. } | Act::Symlink { .. });
+        let rests = scene.plan.rests && makes && !scene.calm;
+        if rests {
+            scene.count("rest after a new name");
+            scene.evidence.rest_until = scene.now + scene.rng.range(700_000, 1_500_000);
+        }
+        if strikes || rests || scene.evidence.news.is_some() || scene.rng.one_in(scene.plan.roams) {
             scene.evidence.news = look_at(&pending.act).map(|look| (self.mount, look));
         }
         if strikes {
@@ -161,6 +167,11 @@ impl Computer {
         let process = &mut self.processes[at];
         if process.pending.is_some() {
             return self.sync_mapping(scene, shell, at);
+        }
+        if scene.now < scene.evidence.rest_until {
+            let later = scene.evidence.rest_until + scene.rng.range(1, 1_000);
+            scene.at(later, Event::Process(self.mount, shell.incarnation(), at));
+            return None;
         }
         process.lockable = scene.lockable();
         if scene.plan.walks && !scene.calm {
