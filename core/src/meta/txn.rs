@@ -41,6 +41,8 @@ pub struct Txn<'s, S: Store + ?Sized> {
     pub resets_ctime: bool,
     /// Whether a copy can take the place of the removed file that a slice was written for, in the version in force.
     pub inherits_slices: bool,
+    /// Whether one step settles several covers, in the version in force.
+    pub settles_several: bool,
     /// The digest by which a merge compares its bytes, in the version in force.
     pub(crate) merges_by: Algorithm,
 }
@@ -64,6 +66,7 @@ impl<'s, S: Store + ?Sized> Txn<'s, S> {
             replays_copy_range: true,
             resets_ctime: true,
             inherits_slices: true,
+            settles_several: true,
             merges_by: Algorithm::SipHash,
         }
     }

@@ -130,8 +130,11 @@ pub(crate) const BOUNDS_FORWARDS: u32 = 31;
 /// The first version whose nodes list the allocated ranges of a file.
 pub(crate) const LISTS_RANGES: u32 = 32;
 
+/// The first version in which one step settles several covers.
+pub(crate) const SETTLES_SEVERAL: u32 = 33;
+
 /// The newest version whose rules this build has.
-pub const NEWEST: u32 = LISTS_RANGES;
+pub const NEWEST: u32 = SETTLES_SEVERAL;
 
 /// The version of old entries, which do not name their version. Such an entry begins with its timestamp, whose first
 /// byte has had its highest bit set since 1970. The first byte of a version number never has.

@@ -227,3 +227,16 @@ fn a_crowded_file_settles_before_it_takes_more() {
     assert!(unfinished > 0);
     assert_eq!(file.ends().len(), 100);
 }
+
+#[test]
+fn one_step_settles_as_many_covers_as_it_may_free_extents() {
+    let mut file = long(6);
+    file.cut(0, FAR);
+    (1..=20).for_each(|at| file.inline(at * 1_000, b"x"));
+    file.world.extents_at_once = 30;
+    for covers in [9, 0] {
+        settle_one_step(&mut file);
+        assert_eq!(file.world.inode(file.ino).covers, covers);
+    }
+    assert_eq!(shows(&file).1, 20);
+}

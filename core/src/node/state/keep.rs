@@ -5,7 +5,7 @@ use crate::meta::locks::WaitingLock;
 use crate::meta::{Answer, Content, Key, Op, Step, Stop, Store, Txn, Value, index_older_names};
 use crate::node::io::Output;
 use crate::node::load::Load;
-use crate::protocol::{HIDES_REAPED, INHERITS_SLICES, LONG_EXTENTS, RESETS_CTIME};
+use crate::protocol::{HIDES_REAPED, INHERITS_SLICES, LONG_EXTENTS, RESETS_CTIME, SETTLES_SEVERAL};
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, SessionId, SliceId, Stamp};
 use crate::view::Memo;
@@ -30,6 +30,7 @@ impl State {
         txn.replays_copy_range = self.replays_copy_range();
         txn.resets_ctime = self.in_force >= Some(RESETS_CTIME);
         txn.inherits_slices = self.in_force >= Some(INHERITS_SLICES);
+        txn.settles_several = self.in_force >= Some(SETTLES_SEVERAL);
         txn.merges_by = self.merges_by();
         let mut outcome = match session.map_or(Ok(None), |session| self.in_the_way(&state, session, op)) {
             Ok(Some(ino)) => return Reply::Done(Answer::Delegated(ino)),
