@@ -44,7 +44,6 @@ messages! {
     Unlink = v1::Unlink { dir, name };
     Rmdir = v1::Rmdir { dir, name };
     Rename = v1::Rename { dir, name, new_dir, new_name, how };
-    Write = v1::Write { ino, at, data, kill_suid };
     SliceRef = v1::SliceRef { id, len, nodes } if slice_is_stored;
     Fallocate = v1::Fallocate { ino, offset, len, how, keep_size };
     CopyRange = v1::CopyRange { from, from_offset, to, to_offset, len };
@@ -155,28 +154,33 @@ impl TryFrom<v1::SetTime> for SetTime {
     }
 }
 
-impl Message for WriteAt {
-    type Wire = v1::write::At;
+impl Message for Write {
+    type Wire = v1::Write;
 }
 
-impl From<WriteAt> for v1::write::At {
-    fn from(at: WriteAt) -> Self {
-        match at {
-            WriteAt::Offset(offset) => Self::Offset(offset),
-            WriteAt::End => Self::End(v1::Unit {}),
-            WriteAt::Whole { was } => Self::Whole(Field::into_wire(was)),
-        }
+impl From<Write> for v1::Write {
+    fn from(Write { ino, at, data, kill_suid }: Write) -> Self {
+        let within = matches!(at, WriteAt::Within(_));
+        let at = match at {
+            WriteAt::Offset(offset) | WriteAt::Within(offset) => v1::write::At::Offset(offset),
+            WriteAt::End => v1::write::At::End(v1::Unit {}),
+            WriteAt::Whole { was } => v1::write::At::Whole(was.into_wire()),
+        };
+        Self { ino: ino.into_wire(), at: Some(at), data: data.into_wire(), kill_suid, within }
     }
 }
 
-impl TryFrom<v1::write::At> for WriteAt {
+impl TryFrom<v1::Write> for Write {
     type Error = BadMessage;
-    fn try_from(at: v1::write::At) -> Result<Self, BadMessage> {
-        Ok(match at {
+    fn try_from(v1::Write { ino, at, data, kill_suid, within }: v1::Write) -> Result<Self, BadMessage> {
+        let ino = need(ino, "ino")?;
+        let at = match at.ok_or_else(|| Why::Missing.at("at"))? {
+            v1::write::At::Offset(offset) if within => WriteAt::Within(offset),
             v1::write::At::Offset(offset) => WriteAt::Offset(offset),
             v1::write::At::End(_) => WriteAt::End,
-            v1::write::At::Whole(was) => WriteAt::Whole { was: need(was, "whole")? },
-        })
+            v1::write::At::Whole(was) => WriteAt::Whole { was: need(was, "at.whole")? },
+        };
+        Ok(Write { ino, at, data: need(data, "data")?, kill_suid })
     }
 }
 

@@ -77,7 +77,6 @@ fn main() -> ExitCode {
         guests: args.guests,
         soft: args.soft,
         walks: args.walks,
-        mappings: args.mappings,
         detours: args.detours,
         rests: args.rests,
         trace: args.trace,
@@ -85,6 +84,7 @@ fn main() -> ExitCode {
     };
     let plan = |seed| if args.ahead { plan(seed).working_ahead() } else { plan(seed) };
     let plan = |seed| if args.copies { plan(seed).copying() } else { plan(seed) };
+    let plan = |seed| if args.mappings { plan(seed).mapping() } else { plan(seed) };
     let plan = |seed| if args.rivals { plan(seed).with_rivals() } else { plan(seed) };
     let plan = |seed| if args.elections { plan(seed).with_elections() } else { plan(seed) };
     std::panic::set_hook(Box::new(|_| {})); // a panic is reported as the seed's failure

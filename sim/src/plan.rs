@@ -126,6 +126,11 @@ impl Plan {
         Plan { copies: true, extents_at_once: EXTENTS_AT_ONCE, oldest_build: self.oldest_build.max(LAST - 1), ..self }
     }
 
+    /// Returns this plan with programs that write through mappings. Under an older version their pages may undo a truncation.
+    pub fn mapping(self) -> Plan {
+        Plan { mappings: true, oldest_build: LAST, ..self }
+    }
+
     /// Returns this plan with three elections in place of other faults.
     pub fn with_elections(self) -> Plan {
         Plan { elections: true, faults_us: 35_000_000, ..self }

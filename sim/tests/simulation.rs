@@ -265,7 +265,7 @@ fn a_kernel_keeps_listed_directories_only_until_they_change() {
 
 #[test]
 fn writes_through_mappings_end_and_leave_no_old_pages() {
-    let plan = |seed| Plan { mappings: true, ..Plan::new(seed, Size::Small) };
+    let plan = |seed| Plan::new(seed, Size::Small).mapping();
     passes((1..=6).flat_map(|seed| [plan(seed), plan(seed).working_ahead()]));
     assert!(
         (1..=100).any(|seed| run(Plan { planted: Some(Planted::MappedPagesKept), ..plan(seed) }).failure.is_some())

@@ -67,6 +67,15 @@ impl Op {
         }
     }
 
+    /// Turns a write within its file into an ordinary one, which older versions know.
+    pub(crate) fn let_extend(&mut self) {
+        match self {
+            Op::Forward(forward) => forward.op.let_extend(),
+            Op::Write(Write { at, .. }) if let WriteAt::Within(offset) = *at => *at = WriteAt::Offset(offset),
+            _ => {}
+        }
+    }
+
     /// Returns the [plain](Self::plain) operation, or each of the joint writes.
     pub fn parts(&self) -> impl Iterator<Item = &Op> {
         let only = self.replays().is_empty().then(|| self.plain());

@@ -36,9 +36,8 @@ impl Forwarded {
     pub(super) fn of(op: &Op, answer: &Answer) -> Option<Forwarded> {
         let (ino, from, len, frees) = match (op, answer) {
             (Op::Fallocate(op), Answer::Attr(_)) => (op.ino, op.offset, op.len, op.how == FallocateHow::PunchHole),
-            (Op::Write(op @ Write { at: WriteAt::Offset(_) | WriteAt::End, .. }), Answer::Written { offset, .. }) => {
-                (op.ino, *offset, op.data.size(), false)
-            }
+            (Op::Write(Write { at: WriteAt::Whole { .. }, .. }), _) => return None,
+            (Op::Write(op), Answer::Written { offset, attr }) => (op.ino, *offset, op.len_in(attr.size), false),
             _ => return None,
         };
         (len > 0).then_some(Forwarded { ino, from, to: from.saturating_add(len), frees })

@@ -133,6 +133,9 @@ pub(crate) const LISTS_RANGES: u32 = 32;
 /// The first version in which one step settles several covers.
 pub(crate) const SETTLES_SEVERAL: u32 = 33;
 
+/// The first version with writes that never make their file longer.
+pub(crate) const WRITES_WITHIN: u32 = 33;
+
 /// The newest version whose rules this build has.
 pub const NEWEST: u32 = SETTLES_SEVERAL;
 

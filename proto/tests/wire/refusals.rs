@@ -267,6 +267,7 @@ fn ranges_of_slices() {
     assert!(GetSlice::try_from(v1::GetSlice { id, at: 0, len: 1, nodes: vec![] }).is_ok());
     let slice = v1::SliceRef { id, len: 1, nodes: vec![1] };
     let write = |slice| v1::Write {
+        within: false,
         ino: 2,
         at: Some(v1::write::At::Offset(0)),
         data: Some(v1::write::Data::Slice(slice)),

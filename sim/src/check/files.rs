@@ -192,6 +192,7 @@ fn after(file: &File, group: &Group, record: &Record) -> Option<File> {
             }
             file.put(offset, vec![Piece { len: *len, id: *id, at: 0 }])
         }
+        &Act::Store { offset, len, id, .. } => file.put(offset, vec![Piece { len, id, at: 0 }]).resize(size),
         Act::Truncate { size, .. } => file.resize(*size),
         Act::Allocate { keep_size: true, .. } => file.clone(),
         Act::Allocate { offset, len, .. } => file.resize(size.max(offset + len)),

@@ -68,6 +68,13 @@ pub enum Act {
         len: u64,
         id: WriteId,
     },
+    /// Overwrites a page through a mapping, which never makes the file longer.
+    Store {
+        ino: Ino,
+        offset: u64,
+        len: u64,
+        id: WriteId,
+    },
     Read {
         ino: Ino,
         offset: u64,
@@ -206,6 +213,7 @@ impl Record {
     pub fn file(&self) -> Option<Ino> {
         match &self.act {
             Act::Write { ino, .. }
+            | Act::Store { ino, .. }
             | Act::Read { ino, .. }
             | Act::Truncate { ino, .. }
             | Act::Punch { ino, .. }
@@ -226,7 +234,7 @@ impl Display for Record {
             write!(f, "{}", self.ended)?;
         }
         write!(f, ": {:?}", self.act)?;
-        if let Act::Write { len, id, .. } = &self.act {
+        if let Act::Write { len, id, .. } | Act::Store { len, id, .. } = &self.act {
             write!(f, " of {}", hex(&whole(*id, *len)))?;
         }
         match &self.saw {

@@ -135,7 +135,7 @@ impl Kernel {
             (Act::Lookup { dir, name } | Act::Owner { dir, name }, Err(Errno::ENOENT)) if valid.entry > 0 => {
                 self.names.insert((*dir, name_of(*name)), (None, valid.entry + TICK_US));
             }
-            (Act::Write { ino, .. }, Ok(Done::Written { offset, len, .. })) => {
+            (Act::Write { ino, .. } | Act::Store { ino, .. }, Ok(Done::Written { offset, len, .. })) => {
                 self.pages.wrote(*ino, (*offset, offset + len));
                 self.written.insert(*ino);
                 self.drop_answers_under_way(*ino);

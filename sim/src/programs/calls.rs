@@ -36,7 +36,7 @@ pub(crate) fn is_for_anyone(act: &Act) -> bool {
 /// Returns the act that shows the effect of a change. After a copy, the act changes the source.
 pub(crate) fn look_at(change: &Act) -> Option<Act> {
     Some(match *change {
-        Act::Write { ino, .. } | Act::Truncate { ino, .. } => Act::Stat { ino },
+        Act::Write { ino, .. } | Act::Store { ino, .. } | Act::Truncate { ino, .. } => Act::Stat { ino },
         Act::Copy { source, ino } => Act::Write { ino: source, at: Some(0), len: 1, id: ino.0 },
         Act::Chmod { ino, .. } => Act::Mode { ino },
         Act::Create { dir, name, .. } | Act::Mkdir { dir, name } | Act::Unlink { dir, name } => {
@@ -140,13 +140,13 @@ pub(crate) fn call_of(act: &Act, handle: Option<Handle>, process: &Process) -> C
             Call::Unlock { ino: lockable, owner: owner_of(client, kind), kind, start: 0, end: u64::MAX }
         }
         Act::ReleaseLocked => Call::Release(handle.unwrap_or(Handle(0))),
-        Act::LocksLost | Act::Fenced => unreachable!("nothing that a program calls"),
+        Act::Store { .. } | Act::LocksLost | Act::Fenced => unreachable!("nothing that a program calls"),
     }
 }
 
 /// Returns the call with which the kernel writes a mapped page for this act.
 pub(crate) fn write_back(act: &Act) -> Option<Call> {
-    let &Act::Write { ino, at: Some(offset), len, id } = act else { return None };
+    let &Act::Store { ino, offset, len, id } = act else { return None };
     Some(Call::Write { ino, at: WriteAt::Offset(offset), data: whole(id, len), kill_suid: false, mapped: true })
 }
 

@@ -144,7 +144,7 @@ impl Process {
 
     pub(crate) fn has_dirty_page_of(&self, file: Ino) -> bool {
         self.stores == Some(Store::Dirty)
-            && matches!(self.act_under_way(), Some(Act::Write { ino, .. }) if *ino == file)
+            && matches!(self.act_under_way(), Some(Act::Store { ino, .. }) if *ino == file)
     }
 
     /// Returns the next act in the calm: processes close their files, and the auditor continues to read.

@@ -36,7 +36,7 @@ impl File {
     }
 
     fn slice(&mut self, at: u64, number: u64, len: u32) {
-        self.change(|txn, ino, inode| write_slice(txn, ino, inode, at, &slice(number, len)));
+        self.change(|txn, ino, inode| write_slice(txn, ino, inode, (at, at + u64::from(len)), &slice(number, len)));
     }
 
     fn cut(&mut self, from: u64, to: u64) {

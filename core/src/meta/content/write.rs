@@ -50,15 +50,14 @@ fn inline_at<S: Store + ?Sized>(txn: &Txn<'_, S>, file: (Ino, &Inode), at: u64, 
     }
 }
 
-/// Replaces the content at an offset by a whole slice.
+/// Replaces the content of a range by the first bytes of a slice.
 pub(crate) fn write_slice<S: Store + ?Sized>(
     txn: &mut Txn<'_, S>,
     ino: Ino,
     inode: &mut Inode,
-    offset: u64,
+    (offset, end): (u64, u64),
     slice: &SliceRef,
 ) -> Run<()> {
-    let end = offset + u64::from(slice.len);
     let layer = make_way(txn, ino, inode, offset, end)?;
     let content = Content::Slice { id: slice.id, at: 0 };
     lay(txn, layer, ino, inode, Span { start: offset, end, content }, Some(slice))

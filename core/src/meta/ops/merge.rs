@@ -28,7 +28,7 @@ impl Step for Merge {
             return Err(Errno::EAGAIN.into());
         }
         // The inode does not change, because the same number of bytes is allocated.
-        content::write_slice(txn, self.ino, &mut inode, self.offset, &self.slice)?;
+        content::write_slice(txn, self.ino, &mut inode, (self.offset, end), &self.slice)?;
         Ok(Answer::Done)
     }
 }

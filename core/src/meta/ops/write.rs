@@ -24,6 +24,8 @@ pub enum WriteAt {
     Whole {
         was: Version,
     },
+    /// Writes at an offset, and drops the bytes beyond the file's end. A mapped page must not undo a truncation.
+    Within(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,9 +38,9 @@ impl Step for Write {
     fn run<S: Store + ?Sized>(&self, txn: &mut Txn<'_, S>, cred: &Cred) -> Run<Answer> {
         let mut inode = txn.file(self.ino)?;
         locks::must_not_be_broken(txn, self.ino)?;
-        let len = self.data.size();
+        let len = self.len_in(inode.size);
         let (offset, is_whole) = match self.at {
-            WriteAt::Offset(offset) => (offset, false),
+            WriteAt::Offset(offset) | WriteAt::Within(offset) => (offset, false),
             WriteAt::End => (inode.size, false),
             WriteAt::Whole { was } if was != inode.content => return Err(Errno::ESTALE.into()),
             WriteAt::Whole { .. } => (0, true),
@@ -56,10 +58,12 @@ impl Step for Write {
         match &self.data {
             WriteData::Inline(_) if len > txn.inline_max as u64 => return Err(Errno::EINVAL.into()),
             WriteData::Inline(bytes) if bytes.is_empty() => {}
-            WriteData::Inline(bytes) => content::write_inline(txn, self.ino, &mut inode, offset, bytes)?,
+            WriteData::Inline(bytes) => {
+                content::write_inline(txn, self.ino, &mut inode, offset, &bytes.slice(..len as usize))?
+            }
             WriteData::Slice(slice) => {
                 content::check_slice(txn, slice)?;
-                content::write_slice(txn, self.ino, &mut inode, offset, slice)?;
+                content::write_slice(txn, self.ino, &mut inode, (offset, end), slice)?;
             }
         }
         inode.size = inode.size.max(end);
@@ -70,6 +74,16 @@ impl Step for Write {
         }
         let inode = txn.put_inode(self.ino, inode)?;
         Ok(Answer::Written { offset, attr: inode.attr(self.ino) })
+    }
+}
+
+impl Write {
+    /// Returns the number of bytes that go into a file of this size.
+    pub(crate) fn len_in(&self, size: u64) -> u64 {
+        match self.at {
+            WriteAt::Within(offset) => self.data.size().min(size.saturating_sub(offset)),
+            _ => self.data.size(),
+        }
     }
 }
 
@@ -144,5 +158,20 @@ mod tests {
         assert_eq!(world.run(&Cred::ROOT, put(slice(1, 11))), fails(Errno::EINVAL));
         let nowhere = SliceRef { nodes: Vec::new(), ..slice(2, 10) };
         assert_eq!(world.run(&Cred::ROOT, put(nowhere)), fails(Errno::EINVAL));
+    }
+
+    #[test]
+    fn a_write_within_a_file_ends_at_its_end() {
+        for data in [WriteData::Inline("12345678".into()), WriteData::Slice(slice(1, 8))] {
+            let mut world = World::new();
+            let ino = world.file("f");
+            world.run(&Cred::ROOT, write(ino, WriteAt::Offset(9), b"z")).unwrap();
+            let within = |offset| Write { ino, at: WriteAt::Within(offset), data: data.clone(), kill_suid: false };
+            let cut = attr(world.run(&Cred::ROOT, within(6)));
+            assert_eq!((cut.size, cut.allocated), (10, 4));
+            assert_eq!(attr(world.run(&Cred::ROOT, within(10))), cut);
+            assert_eq!(attr(world.run(&Cred::ROOT, within(0))).allocated, 10);
+            world.check();
+        }
     }
 }

@@ -37,7 +37,9 @@ pub(crate) fn run(call: &Call, flow: &mut Flow<'_>) -> Step<End> {
         Call::Open { ino, read, write, exec } => End::Opened(open(flow, *ino, *read, *write, *exec)?),
         Call::Create(create) => End::Opened(make(flow, create)?),
         Call::Read { ino, offset, len, .. } => End::Done(Done::Data(read(flow, *ino, *offset, *len)?)),
-        Call::Write { ino, at, data, kill_suid, .. } => End::Done(write(flow, *ino, *at, data, *kill_suid)?),
+        &Call::Write { ino, at, ref data, kill_suid, mapped } => {
+            End::Done(write(flow, ino, position(at, mapped), data, kill_suid)?)
+        }
         Call::Sync { .. } | Call::Close(_) => flow.commit().map(|()| End::Done(Done::Nothing))?,
         Call::Release(_) => End::Done(Done::Nothing),
         &Call::Lock { ino, owner, kind, pid, start, end, exclusive, wait, .. } => {
@@ -221,6 +223,14 @@ fn zeros(len: u64) -> Bytes {
     }
 }
 
+/// Returns the position of a call's write. The kernel may write a mapped page after another mount has cut the file.
+pub(super) fn position(at: WriteAt, is_mapped: bool) -> WriteAt {
+    match at {
+        WriteAt::Offset(offset) if is_mapped => WriteAt::Within(offset),
+        at => at,
+    }
+}
+
 /// Writes data. Short data travels inside the command; longer data becomes slices first. A write of more than one slice
 /// takes as many commands, each of which takes effect at its own moment.
 fn write(flow: &mut Flow<'_>, ino: Ino, at: WriteAt, data: &Bytes, kill_suid: bool) -> Step<Done> {
@@ -229,6 +239,7 @@ fn write(flow: &mut Flow<'_>, ino: Ino, at: WriteAt, data: &Bytes, kill_suid: bo
         let chunk = data.slice(written..data.len().min(written + SLICE_MAX));
         let at = match at {
             WriteAt::Offset(offset) => WriteAt::Offset(offset + written as u64),
+            WriteAt::Within(offset) => WriteAt::Within(offset + written as u64),
             WriteAt::End => WriteAt::End,
             // The whole file changes at one moment, so there can be only one command.
             WriteAt::Whole { .. } if data.len() > SLICE_MAX => return Err(Halt::Errno(Errno::EFBIG)),

@@ -1,6 +1,6 @@
 //! One call under way: what has come for it, and how it goes on.
 
-use super::code::{End, run};
+use super::code::{End, position, run};
 use super::flow::{Flow, Got, Halt, Want};
 use super::{Call, CallId, Done, Thread};
 use crate::meta::locks::InTheWay;
@@ -257,10 +257,10 @@ impl Running {
     /// Returns the change that the call is about to make. For a long write, this has the bytes that are not stored yet.
     pub(crate) fn change(&self) -> Option<Op> {
         match (&self.want, &self.call) {
-            (Some(Want::Put(bytes)), &Call::Write { ino, at, ref data, kill_suid, .. })
+            (Some(Want::Put(bytes)), &Call::Write { ino, at, ref data, kill_suid, mapped })
                 if bytes.len() == data.len() && self.slice.is_none() =>
             {
-                Some(Write { ino, at, data: WriteData::Inline(data.clone()), kill_suid }.into())
+                Some(Write { ino, at: position(at, mapped), data: WriteData::Inline(data.clone()), kill_suid }.into())
             }
             _ => self.command().cloned(),
         }

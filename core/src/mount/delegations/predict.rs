@@ -80,6 +80,11 @@ pub(super) fn predict_append(file: &Inode, write: Write, stamp: impl FnOnce() ->
 /// Returns an operation with the same effect on the records, if the mount may decide this one.
 fn stand_in(records: &Records, op: &Op) -> Option<Op> {
     match op {
+        // A replay has all its bytes at an offset, so the nodes have to cut a page that reaches beyond the end.
+        Op::Write(write @ Write { at: WriteAt::Within(offset), .. }) => {
+            let fits = write.len_in(records.inode(write.ino)?.size) == write.data.size();
+            stand_in(records, &Write { at: WriteAt::Offset(*offset), ..write.clone() }.into()).filter(|_| fits)
+        }
         // A slice of the same length costs no copy of the bytes.
         Op::Write(write @ Write { data: WriteData::Inline(bytes), at: WriteAt::Offset(_) | WriteAt::End, .. }) => {
             let id = SliceId { session: SessionId::CLUSTER, number: 0 };

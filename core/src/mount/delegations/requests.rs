@@ -187,7 +187,9 @@ impl Delegations {
 /// Returns the used objects that an operation edits, replaces or removes, if their holder could do that ahead.
 fn edited_by(op: &Op, used: &[Ino]) -> impl Iterator<Item = Ino> {
     let (used, dir) = match op {
-        Op::Write(Write { at: WriteAt::Offset(_) | WriteAt::End, .. }) | Op::SetAttr(_) => (used, None),
+        Op::Write(Write { at: WriteAt::Offset(_) | WriteAt::Within(_) | WriteAt::End, .. }) | Op::SetAttr(_) => {
+            (used, None)
+        }
         Op::Unlink(unlink) => (used, Some(unlink.dir)),
         Op::Rename(rename) if rename.dir == rename.new_dir => (used, Some(rename.dir)),
         _ => (&[][..], None),

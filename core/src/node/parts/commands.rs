@@ -74,12 +74,15 @@ impl Parts {
     }
 
     /// Takes a command on the leader. `admitted`: the node that sent the command has admitted it.
-    fn take_command(&mut self, command: Command, admitted: bool, here: &Here, out: &mut Outbox) {
+    fn take_command(&mut self, mut command: Command, admitted: bool, here: &Here, out: &mut Outbox) {
         let (id, number) = (command.session, command.number);
         let Some(leader) = &mut self.leader else { return };
         let Some(session) = here.state.sessions().get(&id) else {
             return self.mounts.session_gone(id, out);
         };
+        if !here.state.writes_within() {
+            command.op.let_extend();
+        }
         // An older node could not read the entry.
         if !here.state.knows(&command.op) {
             return;

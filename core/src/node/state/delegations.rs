@@ -2,12 +2,12 @@
 
 use super::{Effect, Refusal, State};
 use crate::limits::{COVERS_MAX, REPLAYED_WRITE_MAX, SESSION_WINDOW_BYTES};
-use crate::meta::ops::{Settle, Write, WriteData};
+use crate::meta::ops::{Settle, Write, WriteAt, WriteData};
 use crate::meta::{Answer, Fault, Key, Op, Reply, Store, Value, is_crowded};
 use crate::node::io::Output;
 use crate::protocol::{
     BOUNDS_FORWARDS, DELEGATES, DELEGATES_LARGE, DELEGATES_LOCKS, GIVES_WAY, HANDS_OVER, Item, JOINS_WRITES,
-    LISTS_RANGES, REPLAYS_COPY_RANGE, REPLAYS_LONG_WRITES, REVOKES_SOME,
+    LISTS_RANGES, REPLAYS_COPY_RANGE, REPLAYS_LONG_WRITES, REVOKES_SOME, WRITES_WITHIN,
 };
 use crate::types::{Errno, Ino, SessionId};
 use crate::view::Memo;
@@ -60,13 +60,20 @@ impl State {
         self.in_force >= Some(REVOKES_SOME)
     }
 
+    /// Whether the version in force has writes that never make their file longer.
+    pub(in crate::node) fn writes_within(&self) -> bool {
+        self.in_force >= Some(WRITES_WITHIN)
+    }
+
     /// Whether the version in force knows an operation.
     pub(in crate::node) fn knows(&self, op: &Op) -> bool {
         let is_long = |part: &Op| match part {
             Op::Write(Write { data: WriteData::Inline(bytes), .. }) => bytes.len() > REPLAYED_WRITE_MAX,
             _ => false,
         };
+        let is_within = |part: &Op| matches!(part, Op::Write(Write { at: WriteAt::Within(_), .. }));
         match op {
+            _ if op.parts().any(is_within) => self.writes_within(),
             _ if op.parts().any(is_long) => self.replays_long_writes(),
             Op::DelegateLarge(_) => self.delegates_large(),
             Op::GiveWay(_) => self.in_force >= Some(GIVES_WAY),

@@ -12,9 +12,13 @@ const WHOLE_ROOT: Object = Object::Whole(Ino::ROOT);
 impl Cluster {
     /// Forms a cluster of the newest version.
     pub(super) fn delegating() -> Cluster {
+        Cluster::of_version(NEWEST)
+    }
+
+    pub(super) fn of_version(newest: u32) -> Cluster {
         let mut cluster = Cluster::new(0);
         for id in (1..=3).map(NodeId) {
-            cluster.builds.insert(id, Speaks { newest: NEWEST, ..FIRST_BUILD });
+            cluster.builds.insert(id, Speaks { newest, ..FIRST_BUILD });
             cluster.start(id, 3);
         }
         cluster.pass(3_000_000);

@@ -1,8 +1,11 @@
 //! Nodes of two builds in one cluster.
 
 use super::*;
-use crate::protocol::{decode_batch, newest_of};
-use crate::types::MemberChange;
+use crate::meta::ops::Mknod;
+use crate::meta::testing::name;
+use crate::meta::{Key, Store, Value};
+use crate::protocol::{WRITES_WITHIN, decode_batch, newest_of};
+use crate::types::{Kind, MemberChange};
 use raft::Storage;
 use std::assert_matches;
 
@@ -352,4 +355,21 @@ fn the_newest_version_is_recorded_before_its_entries_are_written() {
     let keeps = at_of(|output| matches!(output, Output::Keeps(11)));
     let persist = at_of(|output| matches!(output, Output::Persist(write) if !write.entries.is_empty()));
     assert!(keeps < persist);
+}
+
+#[test]
+fn a_write_within_a_file_is_an_ordinary_one_under_an_older_version() {
+    for (newest, size) in [(WRITES_WITHIN - 1, 1), (WRITES_WITHIN, 0)] {
+        let mut cluster = Cluster::of_version(newest);
+        let leader = cluster.leader();
+        let session = cluster.greet(leader);
+        let make = Mknod { dir: Ino::ROOT, name: name("file"), kind: Kind::File, mode: 0o644, rdev: 0 };
+        let write =
+            Write { ino: Ino(2), at: WriteAt::Within(0), data: WriteData::Inline("x".into()), kill_suid: false };
+        let command = |(number, op)| Command { session, number, acked: 0, cred: Cred::ROOT, op };
+        cluster.mount_says(leader, ToNode::Commands((1..).zip([make.into(), write.into()]).map(command).collect()));
+        cluster.pass(1_000_000);
+        let file = cluster.machine(leader).here.state.read().get(&Key::Inode(Ino(2)));
+        assert_matches!(file, Ok(Some(Value::Inode(file))) if file.size == size);
+    }
 }

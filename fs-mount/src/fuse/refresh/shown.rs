@@ -103,6 +103,7 @@ impl Shown {
             WriteAt::Offset(offset) => slot.attributes.size.max(offset.saturating_add(len)),
             WriteAt::End => slot.attributes.size.saturating_add(len),
             WriteAt::Whole { .. } => len,
+            WriteAt::Within(_) => slot.attributes.size,
         };
     }
 

@@ -41,6 +41,7 @@ fn set_attr() -> impl Strategy<Value = Op> {
 fn write() -> impl Strategy<Value = Op> {
     let at = prop_oneof![
         any::<u64>().prop_map(WriteAt::Offset),
+        any::<u64>().prop_map(WriteAt::Within),
         Just(WriteAt::End),
         any::<u64>().prop_map(|was| WriteAt::Whole { was: Version(was) })
     ];

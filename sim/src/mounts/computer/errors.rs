@@ -28,7 +28,9 @@ enum Report {
 impl Report {
     fn of(act: &Act) -> Option<Report> {
         Some(match *act {
-            Act::Write { ino, .. } | Act::Copy { ino, .. } | Act::CopyWithin { ino, .. } => Report::Write(ino),
+            Act::Write { ino, .. } | Act::Store { ino, .. } | Act::Copy { ino, .. } | Act::CopyWithin { ino, .. } => {
+                Report::Write(ino)
+            }
             Act::Sync { ino } => Report::Sync(ino),
             Act::Link { ino, .. } => Report::Link(ino),
             Act::Create { dir, name, .. } | Act::Mkdir { dir, name } => Report::Name(dir, name),

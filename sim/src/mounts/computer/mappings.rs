@@ -27,12 +27,16 @@ impl Computer {
         }
         if let Some(len) = self.kernel.pages.store(page, id) {
             scene.count("page changed through a mapping");
-            self.begin_act(scene, at, Act::Write { ino, at: Some(offset), len, id }, Some(held));
+            self.begin_act(scene, at, Act::Store { ino, offset, len, id }, Some(held));
             self.processes[at].stores = Some(Store::Dirty);
             if scene.rng.one_in(2) {
                 let reader = scene.rng.below(self.processes.len());
                 self.processes[reader].plan_to_map(ino);
-                scene.evidence.news = Some((self.mount, Act::Write { ino, at: Some(offset), len: 9, id: !id }));
+                let elsewhere = match scene.rng.one_in(4) {
+                    true => Act::Truncate { ino, size: offset + len / 2 },
+                    false => Act::Write { ino, at: Some(offset), len: 9, id: !id },
+                };
+                scene.evidence.news = Some((self.mount, elsewhere));
             }
         }
         let longest = if scene.rng.one_in(4) { 300_000 } else { 1_000 };

@@ -367,7 +367,9 @@ impl Computer {
     /// and asks for its size.
     pub(super) fn delays_write(&mut self, scene: &mut Scene, shell: &Shell, call: CallId) -> bool {
         let Some(&at) = self.calls.get(&call) else { return false };
-        let Some(&Act::Write { ino, .. }) = self.processes[at].act_under_way() else { return false };
+        let Some(&(Act::Write { ino, .. } | Act::Store { ino, .. })) = self.processes[at].act_under_way() else {
+            return false;
+        };
         let knows = self.kernel.knows_attributes(ino, shell.clock().mono(scene.now));
         let is_late = knows && self.processes[at].writes(ino) && !scene.calm && scene.rng.one_in(2);
         if is_late {
@@ -404,7 +406,7 @@ impl Computer {
             if let Some((directories, longer)) = kept_longer(scene, &outcome, valid) {
                 self.kernel.hear(&pending.act, self.kernel.since(), &directories, longer);
             }
-            if let Act::Write { ino, at: Some(offset), .. } = pending.act
+            if let Act::Store { ino, offset, .. } = pending.act
                 && self.processes[at].stores.take().is_some()
             {
                 self.kernel.pages.written_back(ino, offset, outcome.is_ok());

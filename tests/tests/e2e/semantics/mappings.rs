@@ -137,3 +137,20 @@ assert os.lseek(os.open("sparse", os.O_RDONLY), 0, os.SEEK_DATA) == 4096
         run(durable, script);
     }
 }
+
+#[test]
+fn a_dirty_page_does_not_undo_the_truncation_of_another_mount() {
+    let script = r#"
+for size in 0, 5, 4096, 200_000:
+    file = os.open(f"cut-{size}", os.O_RDWR | os.O_CREAT)
+    os.ftruncate(file, 1 << 20)
+    with mmap.mmap(file, 0) as mapped:
+        mapped[:] = b"x" * len(mapped)
+        os.truncate(f"{sys.argv[1]}/cut-{size}", size)
+    os.close(file)
+    assert content(f"{sys.argv[1]}/cut-{size}") == b"x" * size, size
+"#;
+    for durable in ["fsync", "op"] {
+        run(durable, script);
+    }
+}
