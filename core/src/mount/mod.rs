@@ -293,6 +293,7 @@ impl MountMachine {
     fn run(&mut self, id: CallId, mut running: Box<Running>) {
         running.follows_loss = !self.delegations.losses.is_empty();
         running.victim = self.kernel.victim_of(&running.call);
+        running.stores = self.kernel.stores_for(&running.call, &self.handles);
         self.calls.begin(id, running);
         self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));
         self.go_on(id, |_| Next::Run);
@@ -367,7 +368,12 @@ impl MountMachine {
         }
         let Some(running) = self.calls.end(id) else { return };
         let reason = |why| self.locks.reason(running.reason(why), &running.call);
-        let outcome = outcome.or_else(|why| self.kernel.instead_of(reason(why), &running.call));
+        let mut outcome = outcome.or_else(|why| self.kernel.instead_of(reason(why), &running.call));
+        if let Ok(end) = &mut outcome
+            && self.kernel.has_pages()
+        {
+            self.with_kernel(|kernel, mount| kernel.count_stores(end, mount));
+        }
         self.note_lost_pages(&running.call, &outcome);
         let valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
         if outcome.is_ok() && valid.pages != Pages::Known {
@@ -377,7 +383,7 @@ impl MountMachine {
         let own = self.locks.ended(id, &running.call, outcome.as_ref().err(), &self.calls);
         self.begin_own(own);
         let outcome = outcome
-            .map(|end| self.handles.enter(end, running.cred.uid, running.call.writes(), valid.pages != Pages::No));
+            .map(|end| self.handles.enter(end, running.cred.uid, running.call.writes(), valid.pages.are_shown()));
         if is_a_programs(id) {
             self.respond(id, outcome, valid);
         }

@@ -23,12 +23,27 @@ pub struct Valid {
 /// Whether the kernel may keep bytes of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pages {
+    /// The file is read directly, and the kernel drops the pages that it has.
     #[default]
     No,
+    /// The file is read directly, and the pages stay for the mappings of its writers.
+    Bypassed,
     /// The kernel may keep what it reads from now on. Pages that it has from before may be old.
     Fresh,
     /// The kernel may keep the pages that it has, too.
     Known,
+}
+
+impl Pages {
+    /// Whether the program's reads go through the kernel's pages.
+    pub fn are_shown(self) -> bool {
+        matches!(self, Pages::Fresh | Pages::Known)
+    }
+
+    /// Whether the kernel's pages outlast the open.
+    pub fn stay(self) -> bool {
+        matches!(self, Pages::Bypassed | Pages::Known)
+    }
 }
 
 /// A notice to the kernel that it may no longer answer this by itself.

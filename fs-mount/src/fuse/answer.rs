@@ -38,12 +38,10 @@ impl Writing {
 
     /// Returns the flags that let the kernel cache the file, or send several writes at once.
     fn flags(self, pages: Pages) -> FopenFlags {
-        match pages {
-            Pages::No if self.is_parallel => OPENED | FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES,
-            Pages::No => OPENED,
-            Pages::Fresh => FopenFlags::empty(),
-            Pages::Known => FopenFlags::FOPEN_KEEP_CACHE,
-        }
+        let mut flags = if pages.are_shown() { FopenFlags::empty() } else { OPENED };
+        flags.set(FopenFlags::FOPEN_PARALLEL_DIRECT_WRITES, self.is_parallel && !pages.are_shown());
+        flags.set(FopenFlags::FOPEN_KEEP_CACHE, pages.stay());
+        flags
     }
 }
 
@@ -184,7 +182,7 @@ pub(super) fn opened_dir(reply: ReplyOpen, done: Done) {
 pub(super) fn created(reply: ReplyCreate, result: Result<Done, Errno>, kept: Kept, writing: Writing) {
     match result {
         Ok(Done::Opened { handle, attr }) => {
-            let (handle, flags) = (writing.handle(handle), writing.flags(Pages::No));
+            let (handle, flags) = (writing.handle(handle), writing.flags(kept.pages));
             reply.created_with_ttls(&left(kept.attr), &left(kept.entry), &file_attr(&attr), FIRST, handle, flags);
         }
         Ok(other) => unexpected(reply, &other),

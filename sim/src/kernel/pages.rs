@@ -71,7 +71,7 @@ impl Pages {
 
     /// Notes that a file was opened; its pages stay only if the mount said so.
     pub(super) fn opened(&mut self, ino: Ino, valid: Valid) {
-        if valid.pages != baton_core::mount::Pages::Known {
+        if !valid.pages.stay() {
             self.drop_all(ino);
         }
     }

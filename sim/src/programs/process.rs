@@ -5,7 +5,7 @@ use crate::kernel::{PageRead, Since};
 use crate::names::LOG;
 use baton_core::meta::Answer;
 use baton_core::meta::locks::LockKind;
-use baton_core::mount::{Done, Handle, Pages, Valid};
+use baton_core::mount::{Done, Handle, Valid};
 use baton_core::types::{Errno, Ino, Kind};
 use std::collections::VecDeque;
 
@@ -257,7 +257,7 @@ impl Process {
         if let (Act::Open { write, .. }, Some(held)) = (act, self.open.last_mut())
             && matches!(saw, Saw::Object(ino) if *ino == held.ino)
         {
-            (held.write, held.cached) = (*write, valid.pages != Pages::No);
+            (held.write, held.cached) = (*write, valid.pages.are_shown());
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::meta::ops::{
 };
 use crate::meta::{Answer, Op, Piece, PieceSource, Query};
 use crate::mount::io::SlicePart;
+use crate::mount::told::Part;
 use crate::types::{Attr, Errno, Ino};
 use bytes::Bytes;
 
@@ -58,7 +59,8 @@ pub(crate) fn run(call: &Call, flow: &mut Flow<'_>) -> Step<End> {
 
 fn ask(flow: &mut Flow<'_>, query: &Query) -> Step<Answer> {
     match query {
-        Query::Seek(seek) => self::seek(flow, seek),
+        Query::Seek(seek) if flow.stores.is_empty() => self::seek(flow, seek),
+        Query::Seek(seek) => seek_beside_stores(flow, seek),
         query => flow.ask(query.clone()),
     }
 }
@@ -92,6 +94,31 @@ fn seek(flow: &mut Flow<'_>, seek: &Seek) -> Step<Answer> {
             outcome => return outcome,
         }
     }
+}
+
+/// Finds data or a hole in a file whose mapped pages may have data that the nodes lack.
+fn seek_beside_stores(flow: &mut Flow<'_>, wanted: &Seek) -> Step<Answer> {
+    let Answer::Attr(Attr { size, .. }) = flow.ask(GetAttr { ino: wanted.ino })? else { return Err(Errno::EIO.into()) };
+    let in_file = |&(from, to): &Part| (from.max(wanted.offset), to.min(size));
+    let mut stores = flow.stores.iter().map(in_file).filter(|(from, to)| from < to);
+    if wanted.what == SeekFor::Data {
+        return match (seek(flow, wanted), stores.next()) {
+            (Ok(Answer::Offset(data)), Some((from, _))) => Ok(Answer::Offset(data.min(from))),
+            (Err(Halt::Errno(Errno::ENXIO)), Some((from, _))) => Ok(Answer::Offset(from)),
+            (outcome, _) => outcome,
+        };
+    }
+    let mut hole = seek(flow, wanted)?;
+    for (from, to) in stores {
+        if matches!(hole, Answer::Offset(at) if (from..to).contains(&at)) {
+            hole = match seek(flow, &Seek { offset: to, ..*wanted }) {
+                // The end of the file counts as a hole.
+                Err(Halt::Errno(Errno::ENXIO)) => return Ok(Answer::Offset(to)),
+                outcome => outcome?,
+            };
+        }
+    }
+    Ok(hole)
 }
 
 /// Reserves a range, with further commands if one does not get to the end.

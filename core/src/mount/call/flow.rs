@@ -5,6 +5,7 @@ use crate::meta::locks::LockOwner;
 use crate::meta::ops::GetAttr;
 use crate::meta::{Answer, Op, Query};
 use crate::mount::io::SlicePart;
+use crate::mount::told::Part;
 use crate::session::Reply;
 use crate::types::{Errno, Ino, NodeId, SessionId, SliceId};
 use bytes::Bytes;
@@ -63,6 +64,8 @@ pub(crate) struct Flow<'k> {
     pub(super) restarts: u32,
     /// Whether the mount had lost changes when the call began.
     pub(super) follows_loss: bool,
+    /// The parts that a seek counts as data, in their order.
+    pub(super) stores: &'k [Part],
     /// Whether the caller has an object open at this moment.
     pub(super) is_open: &'k dyn Fn(Ino) -> bool,
 }

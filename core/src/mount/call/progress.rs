@@ -8,6 +8,7 @@ use crate::meta::ops::{ReadDir, Write, WriteData};
 use crate::meta::{Answer, Op, Query};
 use crate::mount::io::{SliceFault, SlicePart};
 use crate::mount::overlay::Overlay;
+use crate::mount::told::Part;
 use crate::session::Reply;
 use crate::types::{Cred, Errno, Ino, NodeId, SessionId, SliceId};
 use bytes::Bytes;
@@ -61,6 +62,8 @@ pub(crate) struct Running {
     pub(crate) follows_loss: bool,
     /// The directory that the kernel means to remove or to replace with this call.
     pub(crate) victim: Option<Ino>,
+    /// For a seek: the parts that programs may have changed through mappings when it began.
+    pub(crate) stores: Vec<Part>,
     /// The slice being stored.
     slice: Option<SliceId>,
     /// The slices of the last layout in which one was damaged.
@@ -101,6 +104,7 @@ impl Running {
             sought_delegation: false,
             follows_loss: false,
             victim: None,
+            stores: Vec::new(),
             slice: None,
             damaged: Vec::new(),
             missing: None,
@@ -134,6 +138,7 @@ impl Running {
             call: id,
             restarts: self.restarts,
             follows_loss: self.follows_loss,
+            stores: &self.stores,
             is_open: &is_open,
         };
         match run(&self.call, &mut flow) {

@@ -62,6 +62,16 @@ impl Kernel {
 
     /// Notes what the kernel learns from the outcome of a call. Returns for how long the kernel may keep it.
     pub(crate) fn learn(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
+        let valid = self.learn_answer(running, outcome, mount);
+        match outcome {
+            Ok(End::Opened(attr)) if valid.pages == Pages::No && mount.programs.handles.write(attr.ino) => {
+                Valid { pages: Pages::Bypassed, ..valid }
+            }
+            _ => valid,
+        }
+    }
+
+    fn learn_answer(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
         let mut new_parent = None;
         if let Ok(End::Done(done)) = outcome {
             new_parent = self.locations.new_parent(running, done);
@@ -200,13 +210,16 @@ impl Kernel {
             return Pages::No;
         }
         let held = mount.copies.cache.get_mut(&Object::Whole(attr.ino)).filter(|_| !self.pages.is_mapped(attr.ino));
-        match held.map(|held| std::mem::replace(&mut held.fresh, true)) {
-            None => Pages::No,
-            // A writer may have changed mapped pages. The kernel writes these when it drops them, and `cp` needs that: it
-            // skips a range that is still a hole at the nodes.
-            Some(true) if !mount.programs.handles.write(attr.ino) => Pages::Known,
-            Some(_) => Pages::Fresh,
-        }
+        let Some(held) = held else { return Pages::No };
+        let pages = match (held.fresh, mount.programs.handles.write(attr.ino)) {
+            (true, _) => Pages::Known,
+            (false, false) => Pages::Fresh,
+            // The pages may be old, and must not be dropped beside a writer.
+            (false, true) if self.pages.has(attr.ino) => return Pages::No,
+            (false, true) => Pages::Known,
+        };
+        held.fresh = true;
+        pages
     }
 
     /// Notes that the kernel has the answer to a call, and tells it what waited for the end of the call.

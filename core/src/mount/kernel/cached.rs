@@ -43,6 +43,11 @@ impl Kernel {
     /// that.
     pub(super) fn pages_read(&mut self, id: CallId, ino: Ino, part: Part, mount: &mut Context<'_>) {
         let whole = Object::Whole(ino);
+        if !self.pages.has(ino)
+            && let Some(held) = mount.copies.cache.get_mut(&whole)
+        {
+            held.fresh = true;
+        }
         if mount.copies.cache.holds(&whole) || !self.pages.may_forget(ino, mount.programs) {
             return self.pages.give(ino, part);
         }

@@ -38,6 +38,7 @@ mod owners;
 mod pages;
 mod parents;
 mod parts;
+mod stores;
 mod writes;
 
 pub(super) use context::{Context, Programs};

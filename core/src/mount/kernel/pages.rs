@@ -81,6 +81,15 @@ impl Pages {
         !self.keeps_mapped(ino, programs) && (self.has(ino) || programs.calls.read_pages(ino, programs.calls.last()))
     }
 
+    /// Returns the parts of a file that the kernel may have, in their order. Those in a notice are not recorded.
+    pub(super) fn parts_of(&self, ino: Ino) -> Vec<Part> {
+        match self.files.get(&ino) {
+            Some(file) if self.is_done(file.notice) => file.given.clone().into_list(),
+            Some(_) => vec![(0, u64::MAX)],
+            None => Vec::new(),
+        }
+    }
+
     pub(super) fn give(&mut self, ino: Ino, part: Part) {
         self.files.entry(ino).or_default().given.add(part);
     }

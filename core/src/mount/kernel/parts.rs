@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 const PARTS_MAX: usize = 1_000;
 
 /// Parts of one file, merged where they touch.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Parts(BTreeMap<u64, u64>);
 
 impl Parts {

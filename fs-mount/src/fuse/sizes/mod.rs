@@ -146,7 +146,7 @@ impl Sizes {
             let mut files = self.files();
             let file = files.entry(ino).or_insert_with(|| File { size, bounds: Bounds::new(size), ..File::default() });
             file.handles += 1;
-            file.is_cached |= pages != Pages::No;
+            file.is_cached |= pages.are_shown();
         }
     }
 
