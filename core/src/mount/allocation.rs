@@ -44,7 +44,7 @@ impl Forwarded {
     }
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Allocation {
     content: Version,
     allocated: u64,
@@ -75,9 +75,7 @@ impl Allocation {
     pub(super) fn push(&mut self, (start, end): (u64, u64)) -> bool {
         let is_next = self.end() <= start && start < end;
         if is_next {
-            self.allocated += end - start;
-            let start = self.starts.remove(&start).unwrap_or(start);
-            self.starts.insert(end, start);
+            self.set((start, end), true);
         }
         is_next
     }
@@ -116,17 +114,22 @@ impl Allocation {
 
     /// Applies a change that the nodes have made.
     pub(super) fn follow_forwarded(&mut self, &Forwarded { from, to, frees, .. }: &Forwarded) {
+        self.set((from, to), !frees);
+        self.content = self.content.next();
+    }
+
+    /// Allocates or frees a range.
+    fn set(&mut self, (from, to): (u64, u64), is_allocated: bool) {
         let (mut first, mut last) = (from, to);
         while let Some((&end, &start)) = self.starts.range(from..).next().filter(|(_, start)| **start <= to) {
             self.starts.remove(&end);
             self.allocated -= end - start;
             (first, last) = (first.min(start), last.max(end));
         }
-        let left = if frees { &[(first, from), (to, last)][..] } else { &[(first, last)] };
+        let left = if is_allocated { &[(first, last)][..] } else { &[(first, from), (to, last)] };
         for &(start, end) in left.iter().filter(|(start, end)| start < end) {
             self.starts.insert(end, start);
             self.allocated += end - start;
         }
-        self.content = self.content.next();
     }
 }

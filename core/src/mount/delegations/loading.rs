@@ -57,10 +57,11 @@ struct Ranges {
     until: u64,
 }
 
-impl Ranges {
-    fn are_too_many(&self, now: u64) -> bool {
-        self.pages >= RANGE_PAGES_MAX || now >= self.until
-    }
+/// An object that cannot be loaded, and has to be returned.
+pub(super) struct Unloadable {
+    pub(super) ino: Ino,
+    /// Whether it has more ranges than any attempt could list.
+    pub(super) is_too_large: bool,
 }
 
 impl Default for Loading {
@@ -79,9 +80,9 @@ impl Loading {
         if let Stage::Listing { ino, .. } = self.stage { Some(ino) } else { None }
     }
 
-    /// Whether a file has more ranges than any attempt could list.
-    pub(super) fn has_too_many_ranges(&self, now: u64) -> bool {
-        matches!(&self.stage, Stage::Listing { progress: Progress::Ranges(ranges), .. } if ranges.are_too_many(now))
+    /// Returns the file whose ranges are being listed.
+    pub(super) fn file(&self) -> Option<Ino> {
+        if let Stage::Listing { ino, progress: Progress::Ranges(_), .. } = self.stage { Some(ino) } else { None }
     }
 
     pub(super) fn expect(&mut self) {
@@ -127,12 +128,13 @@ impl Loading {
         })
     }
 
-    /// Takes the answer for a page. Fails with the object if that cannot be loaded, and has to be returned.
-    pub(super) fn page_came(&mut self, reply: Reply, records: &mut Records, now: u64) -> Result<(), Ino> {
+    /// Takes the answer for a page.
+    pub(super) fn page_came(&mut self, reply: Reply, records: &mut Records, now: u64) -> Result<(), Unloadable> {
         let Stage::Listing { ino, ref mut progress, is_asked: ref mut is_asked @ true } = self.stage else {
             return Ok(());
         };
         records.is_used(ino, now);
+        let mut is_too_large = false;
         let (may_go_on, is_complete) = match (progress, reply) {
             (Progress::Names(after), Reply::Done(Answer::Listing { entries, end })) => {
                 let last = entries.last().filter(|_| !end).map(|last| last.cookie);
@@ -145,8 +147,9 @@ impl Loading {
             (Progress::Ranges(so_far), Reply::Done(Answer::Ranges { ranges, end })) => {
                 let fits = ranges.into_iter().all(|range| so_far.known.push(range));
                 so_far.pages += 1;
-                let has_budget = so_far.pages < so_far.worth && !so_far.are_too_many(now);
-                (fits && !end && has_budget, fits && end && records.keep_listed(ino, so_far.known.clone()))
+                is_too_large = so_far.pages >= RANGE_PAGES_MAX || now >= so_far.until;
+                let has_budget = so_far.pages < so_far.worth && !is_too_large;
+                (fits && !end && has_budget, fits && end && records.keep_listed(ino, std::mem::take(&mut so_far.known)))
             }
             _ => (false, false),
         };
@@ -156,7 +159,7 @@ impl Loading {
         } else if may_go_on {
             *is_asked = false;
         } else {
-            return Err(ino);
+            return Err(Unloadable { ino, is_too_large });
         }
         Ok(())
     }

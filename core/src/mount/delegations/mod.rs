@@ -342,11 +342,11 @@ impl Delegations {
 
     /// Takes a page of the object that is being loaded. A leaving file may have changed meanwhile.
     pub(super) fn page_came(&mut self, reply: Reply, now: u64) {
-        if self.loading.object().is_some_and(|ino| self.leaving.contains(&ino)) && self.records.incomplete.is_none() {
+        if self.loading.file().is_some_and(|ino| self.leaving.contains(&ino)) {
             return;
         }
-        if let Err(ino) = self.loading.page_came(reply, &mut self.records, now) {
-            if self.loading.has_too_many_ranges(now) {
+        if let Err(loading::Unloadable { ino, is_too_large }) = self.loading.page_came(reply, &mut self.records, now) {
+            if is_too_large {
                 self.habits.has_too_many_ranges(ino, now);
             }
             self.give_up(ino, now);
