@@ -114,11 +114,17 @@ impl Plan {
         Members::founding((1..=self.nodes as u64).map(|id| (NodeId(id), format!("founder:{id}"))))
     }
 
+    /// Whether programs rest after they have made a name. One planted mistake hardly shows without that.
+    pub(crate) fn has_rests(&self) -> bool {
+        self.rests || self.planted == Some(Planted::OwnNameKept)
+    }
+
     /// Returns this plan with mounts that work ahead.
     pub fn working_ahead(self) -> Plan {
         let oldest_build = self.oldest_build.max(DELEGATES + draw(self.seed, 12, (LAST - DELEGATES).into()) as u32);
         let (think_us, locks_at_home) = (10_000 + self.think_us / 4, draw(self.seed, 13, 2) == 0);
-        Plan { ahead: true, think_us, disk: ROOMY, locks_at_home, oldest_build, ..self }
+        let rests = self.rests || draw(self.seed, 16, 20) == 0;
+        Plan { ahead: true, rests, think_us, disk: ROOMY, locks_at_home, oldest_build, ..self }
     }
 
     /// Returns this plan with programs that copy files. Mounts rely on the usual number of extents in one operation then.

@@ -101,7 +101,7 @@ pub enum Planted {
     MadeNameKept,
     /// A kernel keeps the attributes of an object that was made ahead for a second longer than it may.
     MadeAttributesKept,
-    /// A kernel keeps a new name in a delegated directory for a second beyond its longer time. This needs `--rests`.
+    /// A kernel keeps a new name in a delegated directory for a second beyond its longer time.
     OwnNameKept,
     /// A mount keeps copies after a return, though its node does not list them.
     KeptUnlisted,

@@ -138,8 +138,7 @@ fn a_kernel_uses_no_name_that_another_mount_has_removed_after_a_rest() {
 #[test]
 fn each_mistake_in_working_ahead_is_seen() {
     for planted in Planted::AHEAD {
-        let rests = planted == Planted::OwnNameKept;
-        let plan = |seed| Plan { planted: Some(planted), rests, ..Plan::new(seed, Size::Small).working_ahead() };
+        let plan = |seed| Plan { planted: Some(planted), ..Plan::new(seed, Size::Small).working_ahead() };
         // The search for a rare mistake begins at the seed that showed it last, which saves minutes.
         let first = match planted {
             Planted::LongDelegationLease => 93,

@@ -163,6 +163,10 @@ pub enum Act {
 }
 
 impl Act {
+    pub(crate) fn makes_name(&self) -> bool {
+        matches!(self, Act::Create { .. } | Act::Mkdir { .. } | Act::Symlink { .. })
+    }
+
     pub(crate) fn only_reads(&self) -> bool {
         let finds = matches!(self, Act::Lookup { .. } | Act::Owner { .. } | Act::List { .. });
         let reads_xattrs = matches!(self, Act::GetXattr { .. } | Act::ListXattr { .. });

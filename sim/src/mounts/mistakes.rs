@@ -181,7 +181,7 @@ fn is_missed(planted: Planted, object: &Object) -> bool {
 /// Returns the times for which the kernel really keeps the reply to an act.
 pub(super) fn really_kept(scene: &mut Scene, act: &Act, outcome: &Outcome, now: u64, valid: Valid) -> Valid {
     let is_listing = matches!(act, Act::List { .. });
-    let makes = matches!(act, Act::Create { .. } | Act::Mkdir { .. } | Act::Symlink { .. });
+    let makes = act.makes_name();
     let is_kept = valid.entry > 0;
     if is_kept && (is_listing || makes) {
         scene.count(if makes { "new object that a kernel keeps" } else { "listing that a kernel keeps" });

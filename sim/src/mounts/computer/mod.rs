@@ -105,8 +105,7 @@ impl Computer {
             scene.count("file copied ahead");
         }
         let strikes = !scene.calm && !scene.plan.rivals && scene.rng.one_in(if is_copy { 5 } else { 150 });
-        let makes = matches!(pending.act, Act::Create { .. } | Act::Mkdir { .. } | Act::Symlink { .. });
-        let rests = scene.plan.rests && makes && !scene.calm;
+        let rests = scene.plan.has_rests() && pending.act.makes_name() && !scene.calm;
         if rests {
             scene.count("rest after a new name");
             scene.evidence.rest_until = scene.now + scene.rng.range(700_000, 1_500_000);
