@@ -293,7 +293,7 @@ impl MountMachine {
     fn run(&mut self, id: CallId, mut running: Box<Running>) {
         running.follows_loss = !self.delegations.losses.is_empty();
         running.victim = self.kernel.victim_of(&running.call);
-        running.stores = self.kernel.stores_for(&running.call, &self.handles);
+        running.dirty = self.kernel.dirty_parts_for(&running.call, &self.handles);
         self.calls.begin(id, running);
         self.with_kernel(|kernel, mount| kernel.call_begins(id, mount));
         self.go_on(id, |_| Next::Run);
@@ -372,11 +372,13 @@ impl MountMachine {
         if let Ok(end) = &mut outcome
             && self.kernel.has_pages()
         {
-            self.with_kernel(|kernel, mount| kernel.count_stores(end, mount));
+            self.with_kernel(|kernel, mount| kernel.count_dirty_pages(end, mount));
         }
         self.note_lost_pages(&running.call, &outcome);
         let valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
-        if outcome.is_ok() && valid.pages != Pages::Known {
+        // Beside a writer, even the first reader lets the kernel keep its pages.
+        let is_cached = valid.pages == Pages::Known && !running.call.about().is_some_and(|ino| self.handles.write(ino));
+        if outcome.is_ok() && !is_cached {
             self.guess_after(&running);
         }
         // The mount's own calls rest on what has ended, and the program may make its next call once it has the answer.

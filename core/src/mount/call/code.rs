@@ -59,8 +59,8 @@ pub(crate) fn run(call: &Call, flow: &mut Flow<'_>) -> Step<End> {
 
 fn ask(flow: &mut Flow<'_>, query: &Query) -> Step<Answer> {
     match query {
-        Query::Seek(seek) if flow.stores.is_empty() => self::seek(flow, seek),
-        Query::Seek(seek) => seek_beside_stores(flow, seek),
+        Query::Seek(seek) if flow.dirty.is_empty() => self::seek(flow, seek),
+        Query::Seek(seek) => seek_beside_dirty_pages(flow, seek),
         query => flow.ask(query.clone()),
     }
 }
@@ -97,19 +97,19 @@ fn seek(flow: &mut Flow<'_>, seek: &Seek) -> Step<Answer> {
 }
 
 /// Finds data or a hole in a file whose mapped pages may have data that the nodes lack.
-fn seek_beside_stores(flow: &mut Flow<'_>, wanted: &Seek) -> Step<Answer> {
+fn seek_beside_dirty_pages(flow: &mut Flow<'_>, wanted: &Seek) -> Step<Answer> {
     let Answer::Attr(Attr { size, .. }) = flow.ask(GetAttr { ino: wanted.ino })? else { return Err(Errno::EIO.into()) };
     let in_file = |&(from, to): &Part| (from.max(wanted.offset), to.min(size));
-    let mut stores = flow.stores.iter().map(in_file).filter(|(from, to)| from < to);
+    let mut dirty = flow.dirty.iter().map(in_file).filter(|(from, to)| from < to);
     if wanted.what == SeekFor::Data {
-        return match (seek(flow, wanted), stores.next()) {
+        return match (seek(flow, wanted), dirty.next()) {
             (Ok(Answer::Offset(data)), Some((from, _))) => Ok(Answer::Offset(data.min(from))),
             (Err(Halt::Errno(Errno::ENXIO)), Some((from, _))) => Ok(Answer::Offset(from)),
             (outcome, _) => outcome,
         };
     }
     let mut hole = seek(flow, wanted)?;
-    for (from, to) in stores {
+    for (from, to) in dirty {
         if matches!(hole, Answer::Offset(at) if (from..to).contains(&at)) {
             hole = match seek(flow, &Seek { offset: to, ..*wanted }) {
                 // The end of the file counts as a hole.

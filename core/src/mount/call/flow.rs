@@ -65,7 +65,7 @@ pub(crate) struct Flow<'k> {
     /// Whether the mount had lost changes when the call began.
     pub(super) follows_loss: bool,
     /// The parts that a seek counts as data, in their order.
-    pub(super) stores: &'k [Part],
+    pub(super) dirty: &'k [Part],
     /// Whether the caller has an object open at this moment.
     pub(super) is_open: &'k dyn Fn(Ino) -> bool,
 }

@@ -63,7 +63,7 @@ pub(crate) struct Running {
     /// The directory that the kernel means to remove or to replace with this call.
     pub(crate) victim: Option<Ino>,
     /// For a seek: the parts that programs may have changed through mappings when it began.
-    pub(crate) stores: Vec<Part>,
+    pub(crate) dirty: Vec<Part>,
     /// The slice being stored.
     slice: Option<SliceId>,
     /// The slices of the last layout in which one was damaged.
@@ -104,7 +104,7 @@ impl Running {
             sought_delegation: false,
             follows_loss: false,
             victim: None,
-            stores: Vec::new(),
+            dirty: Vec::new(),
             slice: None,
             damaged: Vec::new(),
             missing: None,
@@ -138,7 +138,7 @@ impl Running {
             call: id,
             restarts: self.restarts,
             follows_loss: self.follows_loss,
-            stores: &self.stores,
+            dirty: &self.dirty,
             is_open: &is_open,
         };
         match run(&self.call, &mut flow) {

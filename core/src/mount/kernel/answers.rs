@@ -215,7 +215,7 @@ impl Kernel {
             (true, _) => Pages::Known,
             (false, false) => Pages::Fresh,
             // The pages may be old, and must not be dropped beside a writer.
-            (false, true) if self.pages.has(attr.ino) => return Pages::No,
+            (false, true) if self.pages.has(attr.ino) => return Pages::Bypassed,
             (false, true) => Pages::Known,
         };
         held.fresh = true;

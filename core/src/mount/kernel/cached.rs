@@ -43,6 +43,7 @@ impl Kernel {
     /// that.
     pub(super) fn pages_read(&mut self, id: CallId, ino: Ino, part: Part, mount: &mut Context<'_>) {
         let whole = Object::Whole(ino);
+        // If these are the kernel's first pages, the next open need not drop any.
         if !self.pages.has(ino)
             && let Some(held) = mount.copies.cache.get_mut(&whole)
         {

@@ -17,7 +17,7 @@
 //! The kernel checks permissions by itself (`default_permissions`). [`owners`] says what follows from that for names,
 //! and [`own`] what becomes of copies when this mount itself changes something. [`answers`] says what the kernel learns
 //! with each answer, and [`listings`] with a listing. [`lookups`] has the answers that are on their way, [`pages`] the
-//! bytes that the kernel has, [`outdated`] those without a copy, [`stores`] those that mappings may have changed,
+//! bytes that the kernel has, [`outdated`] those without a copy, [`dirty`] those that mappings may have changed,
 //! [`locations`] the directories, [`parents`] those whose names change, and [`writes`] the files that grow.
 //!
 //! Invariant: the kernel's times end before the lease, and an object is returned only when they are over, or the kernel
@@ -27,6 +27,7 @@ mod answers;
 mod cached;
 mod context;
 mod delegated;
+mod dirty;
 mod disputes;
 mod leaving;
 mod listings;
@@ -38,7 +39,6 @@ mod owners;
 mod pages;
 mod parents;
 mod parts;
-mod stores;
 mod writes;
 
 pub(super) use context::{Context, Programs};

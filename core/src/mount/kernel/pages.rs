@@ -25,8 +25,7 @@
 //!   changed them through a mapping, and the kernel would have to write them first.
 //!
 //! Invariants:
-//! * every part of a file that the kernel may have is in `given`, or in a notice that the kernel has not carried out
-//!   yet;
+//! * every part of a file that the kernel may have is in `given` or in `told`;
 //! * pages stay only if a copy that the mount still has covers their bytes.
 
 use super::context::Programs;
@@ -46,6 +45,8 @@ const MAPPED_US: u64 = 40_000_000;
 #[derive(Default)]
 struct File {
     given: Parts,
+    /// The parts in the notices that the kernel has not carried out yet.
+    told: Parts,
     /// The number of the last notice about them.
     notice: u64,
     /// Whether some pages may be older than the mount's copy of the file.
@@ -81,13 +82,12 @@ impl Pages {
         !self.keeps_mapped(ino, programs) && (self.has(ino) || programs.calls.read_pages(ino, programs.calls.last()))
     }
 
-    /// Returns the parts of a file that the kernel may have, in their order. Those in a notice are not recorded.
+    /// Returns the parts of a file that the kernel may have, in their order.
     pub(super) fn parts_of(&self, ino: Ino) -> Vec<Part> {
-        match self.files.get(&ino) {
-            Some(file) if self.is_done(file.notice) => file.given.clone().into_list(),
-            Some(_) => vec![(0, u64::MAX)],
-            None => Vec::new(),
-        }
+        let Some(file) = self.files.get(&ino) else { return Vec::new() };
+        let mut parts = file.given.clone();
+        file.told.clone().into_list().into_iter().for_each(|part| parts.add(part));
+        parts.into_list()
     }
 
     pub(super) fn give(&mut self, ino: Ino, part: Part) {
@@ -104,7 +104,9 @@ impl Pages {
 
     fn notify(&mut self, ino: Ino, parts: Vec<Part>, out: &mut Vec<Output>) -> u64 {
         self.sent += 1;
-        self.files.entry(ino).or_default().notice = self.sent;
+        let file = self.files.entry(ino).or_default();
+        file.notice = self.sent;
+        parts.iter().for_each(|part| file.told.add(*part));
         out.push(Output::Forget(Forget::Pages { ino, parts, notice: self.sent }));
         self.sent
     }
@@ -140,8 +142,11 @@ impl Pages {
             file.given.add(part);
             file.may_be_old = true;
         }
-        if self.files.get(&ino).is_some_and(|file| file.given.is_empty() && file.notice <= self.done) {
-            self.files.remove(&ino);
+        if let Some(file) = self.files.get_mut(&ino).filter(|file| file.notice <= self.done) {
+            file.told = Parts::default();
+            if file.given.is_empty() {
+                self.files.remove(&ino);
+            }
         }
     }
 

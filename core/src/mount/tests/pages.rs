@@ -3,6 +3,7 @@
 use super::copies::{WHOLE, lookup, of_file_with, of_name, stat};
 use super::*;
 use crate::meta::Fact;
+use crate::meta::ops::{Seek, SeekFor};
 
 /// A mount that has a copy of the file. Its kernel read a page through a descriptor that was not opened to be cached.
 fn with_a_page() -> Script {
@@ -264,6 +265,33 @@ fn an_open_drops_older_pages_unless_the_file_has_a_writer() {
     assert_eq!([false, false].map(|write| s.opens(write).0.pages), [Pages::Fresh, Pages::Known]);
     let mut s = with_an_older_page();
     assert_eq!([true, true, false].map(|write| s.opens(write).0.pages), [Pages::No, Pages::Bypassed, Pages::Bypassed]);
+}
+
+/// The nodes have data in the second page and in the tenth. The kernel has the first page and the third.
+#[test]
+fn seeks_count_the_pages_of_a_written_file_as_data() {
+    const DATA: [u64; 2] = [1, 9];
+    let finds = |has_writer: bool, what: SeekFor, page: u64| {
+        let mut s = with_a_page();
+        s.reads(2 * 4096);
+        s.opens(has_writer);
+        let call = s.call(Call::Ask(Seek { ino: Ino(5), offset: page * 4096, what }.into()));
+        while !s.has_answered(call) {
+            let [ToNode::Ask { id, query: Query::Seek(seek), .. }] = &s.told()[..] else { panic!("no seek") };
+            let found = (seek.offset / 4096..512).find(|page| DATA.contains(page) == (what == SeekFor::Data));
+            let reply = found.map_or(Reply::Failed(Errno::ENXIO), |page| Reply::Done(Answer::Offset(page * 4096)));
+            s.says(ToMount::Answer { id: *id, reply, facts: Vec::new() });
+        }
+        s.out.iter().find_map(|output| match output {
+            Output::Respond { outcome: Ok(Done::Answer(Answer::Offset(at))), .. } => Some(at / 4096),
+            _ => None,
+        })
+    };
+    let all = |has_writer, what| [0, 2, 3, 10].map(|page| finds(has_writer, what, page));
+    assert_eq!(all(false, SeekFor::Data), [Some(1), Some(9), Some(9), None]);
+    assert_eq!(all(true, SeekFor::Data), [Some(0), Some(2), Some(9), None]);
+    assert_eq!(all(false, SeekFor::Hole), [0, 2, 3, 10].map(Some));
+    assert_eq!(all(true, SeekFor::Hole), [3, 3, 3, 10].map(Some));
 }
 
 #[test]
