@@ -121,71 +121,63 @@ assert content(f"{sys.argv[1]}/mixed")[1:301] == b"w" * 300
     }
 }
 
-/// `cp` skips holes, and the nodes know nothing of the stores yet.
+/// The nodes know nothing of the stores yet. Each `close` would write them back, so the shell starts before the file is open.
 #[test]
-fn a_copy_has_the_stores_into_a_hole_beside_an_earlier_reader() {
+fn seeks_copies_and_archives_find_the_stores_and_skip_the_holes() {
     let script = r#"
-file = os.open("sparse", os.O_RDWR | os.O_CREAT)
-os.ftruncate(file, 1 << 20)
-reader, mapped = os.open("sparse", os.O_RDONLY), mmap.mmap(file, 0)
-mapped[8192:8195] = b"new"
-assert os.system("cp sparse copy") == 0 and content("copy") == mapped[:]
-"#;
-    for durable in ["fsync", "op"] {
-        run(durable, script);
-    }
-}
-
-#[test]
-fn seeks_and_archives_find_the_stores_and_skip_the_holes() {
-    let script = r#"
+import subprocess
 MIB = 1 << 20
-file = os.open("sparse", os.O_RDWR | os.O_CREAT)
-os.ftruncate(file, 256 * MIB)
-mapped = mmap.mmap(file, 0)
-mapped.madvise(mmap.MADV_RANDOM)
-assert os.stat("sparse").st_blocks == 0
-mapped[MIB] = mapped[100 * MIB] = mapped[-1] = 1
-assert os.system("tar -cSf archive sparse && mkdir out && tar -xf archive -C out") == 0
-assert os.stat("archive").st_size < MIB
-os.pwrite(file, b"w", MIB + 4096)
-found = [0]
-while found[-1] < len(mapped):
-    found.append(os.lseek(file, found[-1], os.SEEK_DATA if len(found) % 2 else os.SEEK_HOLE))
-assert found == [0, MIB, MIB + 8192, 100 * MIB, 100 * MIB + 4096, 256 * MIB - 4096, 256 * MIB], found
-unpacked = os.open("out/sparse", os.O_RDONLY)
-assert [os.pread(unpacked, 1, at) for at in (MIB, 100 * MIB, len(mapped) - 1)] == [b"\1"] * 3
+for command in "cp sparse out", "tar -cSf archive sparse; test -s archive && tar -xf archive -C out":
+    shell = subprocess.Popen(["sh", "-c", f"rm -rf out; mkdir out; read go; {command}"], stdin=subprocess.PIPE)
+    file = os.open("sparse", os.O_RDWR | os.O_CREAT | os.O_EXCL)
+    os.ftruncate(file, 64 * MIB)
+    os.close(os.open("sparse", os.O_RDONLY))
+    mapped = mmap.mmap(file, 0)
+    mapped.madvise(mmap.MADV_RANDOM)
+    assert os.stat("sparse").st_blocks == 0
+    mapped[MIB] = mapped[10 * MIB] = mapped[-1] = 1
+    found = [0]
+    while found[-1] < len(mapped):
+        found.append(os.lseek(file, found[-1], os.SEEK_DATA if len(found) % 2 else os.SEEK_HOLE))
+    assert found == [0, MIB, MIB + 4096, 10 * MIB, 10 * MIB + 4096, 64 * MIB - 4096, 64 * MIB], found
+    shell.communicate(b"go\n")
+    assert shell.returncode == 0
+    copy = content("out/sparse")
+    assert (copy[MIB], copy[10 * MIB], copy[-1]) == (1, 1, 1), command
+    assert os.stat("out/sparse").st_blocks * 512 < MIB, command
+    os.unlink("sparse")
 "#;
     for durable in ["fsync", "op"] {
         run(durable, script);
     }
 }
 
-/// A file that is open for writing is read directly, and the kernel fills the pinned pages when the reply comes.
+/// A file that is open for writing is read directly, and the kernel fills the pinned pages when the reply comes. The other
+/// process closes nothing meanwhile: that would change the file's time, for which Linux drops the pages by itself.
 #[test]
 fn a_direct_read_into_a_mapping_is_whole_while_another_process_opens_the_file() {
     let script = r#"
-SIZE = 1 << 20
-source, target = (os.open(name, os.O_RDWR | os.O_CREAT) for name in ("source", "target"))
-os.ftruncate(target, SIZE)
-has_ended = mmap.mmap(-1, 1)
-if os.fork() == 0:
-    until = time.monotonic() + 120
-    while not has_ended[0] and time.monotonic() < until:
-        for flags in os.O_RDONLY, os.O_RDWR:
-            os.close(os.open("target", flags))
-    os._exit(0)
-try:
-    with mmap.mmap(target, SIZE) as mapped:
-        for round in range(1, 21):
-            os.pwrite(source, bytes([round]) * SIZE, 0)
-            os.fsync(source)
-            assert os.preadv(source, [mapped], 0) == SIZE
-            mapped.flush()
-            assert content(f"{sys.argv[1]}/target").count(round) == SIZE, f"round {round} has lost bytes"
-finally:
-    has_ended[0] = 1
-    os.wait()
+SIZE, STEP = 4 << 20, 1 << 18
+source = os.open("source", os.O_RDWR | os.O_CREAT)
+os.write(source, b"x" * SIZE)
+os.fsync(source)
+for name in map(str, range(10)):
+    target = os.open(name, os.O_RDWR | os.O_CREAT)
+    os.ftruncate(target, SIZE)
+    mapped, (wait, end) = mmap.mmap(target, SIZE), os.pipe()
+    os.fstat(target)
+    if os.fork() == 0:
+        os.close(end)
+        for flags in [os.O_RDONLY, os.O_RDWR] * 400:
+            os.open(name, flags)
+        os.read(wait, 1)
+        os._exit(0)
+    for at in range(0, SIZE, STEP):
+        assert os.preadv(source, [memoryview(mapped)[at : at + STEP]], at) == STEP
+    os.close(end)
+    assert os.wait()[1] == 0
+    mapped.flush()
+    assert content(f"{sys.argv[1]}/{name}").count(b"x") == SIZE, f"copy {name} has lost bytes"
 "#;
     for durable in ["fsync", "op"] {
         run(durable, script);
