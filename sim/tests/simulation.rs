@@ -272,6 +272,15 @@ fn writes_through_mappings_end_and_leave_no_old_pages() {
 }
 
 #[test]
+fn a_mapped_page_that_undoes_a_truncation_is_seen() {
+    // This build writes whole pages.
+    let plan = |seed| Plan { oldest_build: 32, ..Plan::new(seed, Size::Small).mapping() };
+    assert!(
+        (1..=100).any(|seed| run(plan(seed)).failure.is_some_and(|why| format!("{why:?}").contains("the content of")))
+    );
+}
+
+#[test]
 fn any_node_may_take_a_new_slice_and_two_may_take_the_same() {
     let plan = |seed| Plan { detours: true, ..Plan::new(seed, Size::Small) };
     assert_has(&passes((1..=4).flat_map(|seed| [plan(seed), plan(seed).working_ahead()])), &["slice sent twice"]);

@@ -184,9 +184,21 @@ fn anybody_may(squash: Squash, inode: &Inode, want: u16) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::meta::ops::Link;
+    use crate::meta::ops::{Link, ListRanges};
     use crate::meta::testing::{World, name};
     use crate::types::{Cred, Stamp};
+
+    #[test]
+    fn a_restricted_guest_lists_the_ranges_only_of_files_that_it_may_write() {
+        let mut world = World::new();
+        let ino = world.file("file");
+        let may_list = |rights| {
+            Txn::new(&world.store, Stamp::default())
+                .may_ask(&rights, &ListRanges { ino, offset: 0, max: 1 }.into())
+                .is_ok()
+        };
+        assert_eq!([Rights::USUAL, Rights { squash: Squash::Root, ..Rights::USUAL }].map(may_list), [true, false]);
+    }
 
     #[test]
     fn the_gates_of_an_object_are_within_reach_themselves() {

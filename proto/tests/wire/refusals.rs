@@ -55,6 +55,12 @@ fn inline_data() {
 }
 
 #[test]
+fn ranges_of_a_file() {
+    let ranges = |count| answered(Answer::Ranges { ranges: vec![(0, 1); count], end: true });
+    assert_eq!([EXTENTS_AT_ONCE, EXTENTS_AT_ONCE + 1].map(ranges), [None, at("done.ranges")]);
+}
+
+#[test]
 fn slices_of_a_write() {
     let write = |len: usize, nodes: usize| {
         let id = SliceId { session: SessionId(1), number: 0 };
@@ -267,11 +273,11 @@ fn ranges_of_slices() {
     assert!(GetSlice::try_from(v1::GetSlice { id, at: 0, len: 1, nodes: vec![] }).is_ok());
     let slice = v1::SliceRef { id, len: 1, nodes: vec![1] };
     let write = |slice| v1::Write {
-        within: false,
         ino: 2,
         at: Some(v1::write::At::Offset(0)),
         data: Some(v1::write::Data::Slice(slice)),
         kill_suid: false,
+        within: false,
     };
     let of_a_session = v1::SliceRef { id: Some(v1::SliceId { session: 1, number: 1 }), ..slice.clone() };
     assert!(Write::try_from(write(of_a_session)).is_ok() && Write::try_from(write(slice)).is_err());
