@@ -78,6 +78,7 @@ impl MountMachine {
         self.session.withdraw_question(RENEWAL);
         let (unsaved, waited) = self.journal.end();
         self.read_ahead.layouts = Layouts::default();
+        self.kernel.forget_contents();
         self.calls.iter_mut().for_each(|running| running.overlay = None);
         let delegated = self.delegations.end(&unsaved).into_iter().map(|ino| (ino, Keeps::Nothing)).collect();
         self.with_kernel(|kernel, mount| kernel.let_go(delegated, usize::MAX, mount));

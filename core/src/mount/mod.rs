@@ -369,17 +369,16 @@ impl MountMachine {
         let Some(running) = self.calls.end(id) else { return };
         let reason = |why| self.locks.reason(running.reason(why), &running.call);
         let mut outcome = outcome.or_else(|why| self.kernel.instead_of(reason(why), &running.call));
-        if let Ok(end) = &mut outcome
-            && self.kernel.has_pages()
-        {
-            self.with_kernel(|kernel, mount| kernel.count_dirty_pages(end, mount));
-        }
         self.note_lost_pages(&running.call, &outcome);
-        let valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
-        // Beside a writer, even the first reader lets the kernel keep its pages.
-        let is_cached = valid.pages == Pages::Known && !running.call.about().is_some_and(|ino| self.handles.write(ino));
-        if outcome.is_ok() && !is_cached {
+        let mut valid = self.with_kernel(|kernel, mount| kernel.learn(&running, &outcome, mount));
+        if outcome.is_ok() && valid.pages != Pages::Known {
             self.guess_after(&running);
+        }
+        if let Ok(end) = &mut outcome {
+            self.with_kernel(|kernel, mount| {
+                valid.pages = kernel.spare_pages(&running.call, end, valid.pages, mount.programs);
+                kernel.count_dirty_pages(end, mount);
+            });
         }
         // The mount's own calls rest on what has ended, and the program may make its next call once it has the answer.
         let own = self.locks.ended(id, &running.call, outcome.as_ref().err(), &self.calls);

@@ -40,6 +40,11 @@ impl Pages {
         matches!(self, Pages::Fresh | Pages::Known)
     }
 
+    /// Returns the same way to read, with the kernel's pages left alone.
+    pub(super) fn staying(self) -> Pages {
+        if self.are_shown() { Pages::Known } else { Pages::Bypassed }
+    }
+
     /// Whether the kernel's pages outlast the open.
     pub fn stay(self) -> bool {
         matches!(self, Pages::Bypassed | Pages::Known)

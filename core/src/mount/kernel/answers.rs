@@ -62,16 +62,6 @@ impl Kernel {
 
     /// Notes what the kernel learns from the outcome of a call. Returns for how long the kernel may keep it.
     pub(crate) fn learn(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
-        let valid = self.learn_answer(running, outcome, mount);
-        match outcome {
-            Ok(End::Opened(attr)) if valid.pages == Pages::No && mount.programs.handles.write(attr.ino) => {
-                Valid { pages: Pages::Bypassed, ..valid }
-            }
-            _ => valid,
-        }
-    }
-
-    fn learn_answer(&mut self, running: &Running, outcome: &Result<End, Errno>, mount: &mut Context<'_>) -> Valid {
         let mut new_parent = None;
         if let Ok(End::Done(done)) = outcome {
             new_parent = self.locations.new_parent(running, done);
@@ -210,16 +200,11 @@ impl Kernel {
             return Pages::No;
         }
         let held = mount.copies.cache.get_mut(&Object::Whole(attr.ino)).filter(|_| !self.pages.is_mapped(attr.ino));
-        let Some(held) = held else { return Pages::No };
-        let pages = match (held.fresh, mount.programs.handles.write(attr.ino)) {
-            (true, _) => Pages::Known,
-            (false, false) => Pages::Fresh,
-            // The pages may be old, and must not be dropped beside a writer.
-            (false, true) if self.pages.has(attr.ino) => return Pages::Bypassed,
-            (false, true) => Pages::Known,
-        };
-        held.fresh = true;
-        pages
+        match held.map(|held| std::mem::replace(&mut held.fresh, true)) {
+            None => Pages::No,
+            Some(false) => Pages::Fresh,
+            Some(true) => Pages::Known,
+        }
     }
 
     /// Notes that the kernel has the answer to a call, and tells it what waited for the end of the call.

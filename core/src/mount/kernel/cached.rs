@@ -43,12 +43,6 @@ impl Kernel {
     /// that.
     pub(super) fn pages_read(&mut self, id: CallId, ino: Ino, part: Part, mount: &mut Context<'_>) {
         let whole = Object::Whole(ino);
-        // If these are the kernel's first pages, the next open need not drop any.
-        if !self.pages.has(ino)
-            && let Some(held) = mount.copies.cache.get_mut(&whole)
-        {
-            held.fresh = true;
-        }
         if mount.copies.cache.holds(&whole) || !self.pages.may_forget(ino, mount.programs) {
             return self.pages.give(ino, part);
         }
@@ -80,6 +74,7 @@ impl Kernel {
         let is_last = !mount.programs.handles.write(ino);
         if is_last {
             self.writes.have_returned(ino);
+            self.contents.remove(&ino);
         }
         if is_last && self.pages.is_mapped(ino) || !mount.copies.cache.holds(&Object::Whole(ino)) {
             self.pages.forget(ino, mount.programs, mount.out);

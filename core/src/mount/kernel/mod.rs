@@ -50,7 +50,7 @@ use super::io::Output;
 use super::told::Forget;
 use crate::meta::Fact;
 use crate::session::ToNode;
-use crate::types::{Ino, Name, Object};
+use crate::types::{Ino, Name, Object, Version};
 use disputes::Disputes;
 use leaving::Leaving;
 use listings::Listings;
@@ -79,6 +79,8 @@ pub(super) struct Kernel {
     /// Objects that were asked back, and that the kernel may still know.
     leaving: BTreeMap<Object, Leaving>,
     pages: KernelPages,
+    /// For each file with a writer: the version of its bytes that the kernel's pages do not lag behind.
+    contents: BTreeMap<Ino, Version>,
     outdated: Outdated,
     locations: Locations,
     listings: Listings,

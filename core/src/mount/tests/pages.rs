@@ -246,25 +246,16 @@ fn a_read_for_pages_asks_until_it_gets_a_copy() {
 }
 
 #[test]
-fn an_open_keeps_the_pages_that_came_under_the_copy() {
-    assert_eq!(with_a_page().opens(false).0.pages, Pages::Known);
-}
-
-/// A mount that has a copy of the file, while its kernel has yet to forget a page that came without one.
-fn with_an_older_page() -> Script {
-    let mut s = Script::leased(&stat());
-    s.reads(0);
-    s.out.clear();
-    s.learn(&stat(), of_file());
-    s
+fn a_file_that_is_opened_after_pages_came_in_shows_none_of_them() {
+    let mut s = with_a_page();
+    assert_eq!(s.opens(false).0.pages, Pages::Fresh, "some may be from before the copy");
+    assert_eq!(s.opens(false).0.pages, Pages::Known);
 }
 
 #[test]
-fn an_open_drops_older_pages_unless_the_file_has_a_writer() {
-    let mut s = with_an_older_page();
-    assert_eq!([false, false].map(|write| s.opens(write).0.pages), [Pages::Fresh, Pages::Known]);
-    let mut s = with_an_older_page();
-    assert_eq!([true, true, false].map(|write| s.opens(write).0.pages), [Pages::No, Pages::Bypassed, Pages::Bypassed]);
+fn only_the_open_of_the_first_writer_drops_pages() {
+    let mut s = with_a_page();
+    assert_eq!([true, true, false].map(|write| s.opens(write).0.pages), [Pages::No, Pages::Bypassed, Pages::Known]);
 }
 
 /// The nodes have data in the second page and in the tenth. The kernel has the first page and the third.
@@ -394,7 +385,7 @@ fn a_copy_goes_back_though_the_kernel_has_to_write_a_page_before_it_forgets_it()
 #[test]
 fn a_copy_goes_back_during_a_mapped_write_though_a_reader_shows_the_pages() {
     let mut s = with_a_page();
-    assert_eq!(s.opens(false).0.pages, Pages::Known);
+    assert_eq!(s.opens(false).0.pages, Pages::Fresh);
     s.writes_back();
     s.says(ToMount::Recall(vec![WHOLE]));
     s.forgot(WHOLE, true);
@@ -404,7 +395,7 @@ fn a_copy_goes_back_during_a_mapped_write_though_a_reader_shows_the_pages() {
 /// A mount with a cached page, whose third mapped write waits for the file's delegation.
 fn asking_for_a_delegation() -> Script {
     let mut s = with_a_page();
-    assert_eq!(s.opens(false).0.pages, Pages::Known);
+    assert_eq!(s.opens(false).0.pages, Pages::Fresh);
     s.mount.set_durable(Durable::Fsync);
     s.says(ToMount::Lease { sent: s.now, lasts: 600_000, date: TODAY, delegates: true });
     let written = |number| (number, Reply::Done(Answer::Written { offset: 0, attr: attr(5) }));

@@ -200,3 +200,27 @@ for size in 0, 5, 4096, 200_000:
         run(durable, script);
     }
 }
+
+/// `sendfile` shows the kernel's pages. The kernel does not drop them for a time that it has set itself.
+#[test]
+fn an_open_beside_a_writer_drops_the_pages_that_another_mount_has_changed() {
+    let script = r#"
+def sent(name):
+    source, (out, into) = os.open(name, os.O_RDONLY), os.pipe()
+    os.sendfile(into, source, 0, 3)
+    os.close(source)
+    return os.read(out, 3)
+file = os.open("file", os.O_RDWR | os.O_CREAT)
+os.write(file, b"..." * 4096)
+with mmap.mmap(file, 0) as mapped:
+    mapped[:3] = b"old"
+    mapped.flush()
+assert sent("file") == sent("file") == b"old"
+os.pwrite(os.open(f"{sys.argv[1]}/file", os.O_WRONLY), b"new", 0)
+os.utime(file)
+assert sent("file") == b"new"
+"#;
+    for durable in ["fsync", "op"] {
+        run(durable, script);
+    }
+}
